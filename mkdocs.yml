@@ -114,6 +114,7 @@ nav:
       - explanation/architecture.md
       - explanation/consistency.md
       - explanation/time.md
+      - explanation/authorization.md
       - explanation/failure-handling.md
       - explanation/performance.md
   - Internals:

@@ -46,7 +46,9 @@ class Cluster(msgspec.Struct, frozen=True):
 
     @property
     def has_leader(self) -> bool:
-        return any(member.leader for member in self.members)
+        """Whether the member knows a leader. This is assumed if it lists no members."""
+        # Such a response is sent only after the leader has confirmed the secret.
+        return not self.members or any(member.leader for member in self.members)
 
 
 class _EndpointState(msgspec.Struct):

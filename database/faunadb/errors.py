@@ -90,7 +90,7 @@ class QueryError(Exception):
         self.constraint_failures = constraint_failures
         self.abort = abort
         self.log: tuple[Any, ...] = ()  # the `LogLine`s written before the failure
-        self.read_ops = 0  # read operations used before the failure
+        self.stats: Any = None  # the cost until the failure, as an `evaluate.Stats`
 
 
 class Unavailable(FaunaError):

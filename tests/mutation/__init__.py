@@ -7,6 +7,7 @@
 `violations` (see tests/unit/faunadb_sim/test_mutations.py).
 """
 
+from mutation.authorization import MUTATIONS as AUTHORIZATION
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
@@ -15,6 +16,14 @@ from mutation.raft import MUTATIONS as RAFT
 from mutation.state import MUTATIONS as STATE
 from mutation.transactions import MUTATIONS as TRANSACTIONS
 
-MUTATIONS: tuple[Mutation, ...] = (*RAFT, *DISK, *NODE, *STATE, *TRANSACTIONS, *DATABASES)
+MUTATIONS: tuple[Mutation, ...] = (
+    *RAFT,
+    *DISK,
+    *NODE,
+    *STATE,
+    *TRANSACTIONS,
+    *DATABASES,
+    *AUTHORIZATION,
+)
 
 __all__ = ["MUTATIONS", "Mutation"]

@@ -33,7 +33,10 @@ from faunadb.api.schema import (
 )
 from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest
+from faunadb.fql.runtime.state import SERVER_ROLES
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller, Outcome, Query
 
 _METHODS = {
@@ -113,7 +116,7 @@ class Routes:
         elif path == "/ping":
             respond(self._ping(query_string))
         elif path == "/cluster/1":
-            self._respond_if_authenticated(request, respond, self._cluster)
+            self._cluster(request, respond)
         else:
             self._handlers[path](request, respond)
 
@@ -238,11 +241,34 @@ class Routes:
 
         verify_caller(self._database, caller, on_verified)
 
-    def _cluster(self) -> Response:
-        """List the members that a client can connect to. This endpoint is an extension to Fauna."""
+    def _cluster(self, request: Request, respond: Respond) -> None:
+        """List the members that a client can connect to. This endpoint is an extension to Fauna.
+
+        Only the root database's admin and server secrets get the cluster's ID and its members.
+        """
+        try:
+            caller = self._caller(request)
+        except FaunaError as error:
+            respond(error_response(error))
+            return
+        if caller.claim is None and not caller.path and caller.role in SERVER_ROLES:
+            respond(self._members(listed=True))
+            return
+
+        def reply(outcome: Outcome) -> None:
+            if isinstance(outcome, QueryResponse) and outcome.http_status in (200, 403):
+                respond(self._members(listed=outcome.http_status == 200))
+            else:
+                respond(query_response(outcome, Format.TAGGED, ""))
+
+        self._database.submit(Query(b"", caller=caller, schema=SchemaRequest("cluster")), reply)
+
+    def _members(self, *, listed: bool) -> Response:
         cluster = self._database.members()
         if cluster is None:
             return protocol_error(503, "time_out", "This member has not joined a cluster yet.")
+        if not listed:
+            cluster = msgspec.structs.replace(cluster, cluster_id="", members=())
         return Response(200, msgspec.json.encode(cluster))
 
     def _unsupported(self, path: str, request: Request, respond: Respond) -> None:

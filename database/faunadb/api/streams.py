@@ -35,7 +35,7 @@ from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.feed_request import OpenedStream
 from faunadb.node.query.request import Outcome, Query
-from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange
+from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange, ordered_by_id
 
 REPLAYED_MAX = 128  # a stream that would replay more events fails
 CHANGES_AT_ONCE = 16
@@ -209,6 +209,7 @@ class Stream:
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
+        self._by_id = opened.by_id
         self._changes: deque[Change] = deque()
         self._replaying = True
         self._replayed = 0
@@ -240,7 +241,8 @@ class Stream:
     def on_changes(self, changes: Sequence[Change]) -> None:
         if not self._ended:
             room = self._streams.limits.stream_changes_max + 1 - len(self._changes)
-            self._changes.extend(changes[:room])  # one change too many makes the stream fail
+            queued = changes[:room]  # one change too many makes the stream fail
+            self._changes.extend(ordered_by_id(queued) if self._by_id else queued)
             self._streams.ready(self)
 
     def on_state_replaced(self) -> None:

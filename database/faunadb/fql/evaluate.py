@@ -19,7 +19,7 @@ from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
-from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, find_definition
+from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
 from faunadb.fql.runtime.state import (
@@ -44,12 +44,14 @@ _UNCONVERTED_TYPES = frozenset({str, int, float, bool, type(None)})
 
 
 class Stats(msgspec.Struct, frozen=True):
-    """The cost of a query. The node adds timings and byte counts before it reports them."""
+    """The cost of a query. The node adds timings before it reports it."""
 
     compute_ops: int
     read_ops: int
     write_ops: int
     steps: int
+    bytes_read: int = 0
+    bytes_written: int = 0
 
 
 class EvaluationResult(msgspec.Struct, frozen=True):
@@ -97,7 +99,8 @@ def run(
             _check_schema(rt, program.span)
         result = materialize(rt, value)
     except QueryError as error:
-        error.log, error.read_ops = _log_lines(rt), rt.reads
+        error.log = _log_lines(rt)
+        error.stats = reported_stats(rt, budget.steps_max - rt.steps_left)
         raise
     except RecursionError:
         if not budget.deep:
@@ -107,8 +110,20 @@ def run(
         ) from None
     finally:
         budget.spent = budget.steps_max - rt.steps_left
-    stats = Stats(1 + budget.spent // STEPS_PER_COMPUTE_OP, rt.reads, rt.writes, budget.spent)
+    stats = reported_stats(rt, budget.spent)
     return EvaluationResult(result, _log_lines(rt), stats, rt.valid_before)
+
+
+def reported_stats(rt: Runtime, steps: int) -> Stats:
+    """Return the cost of an evaluation as the caller may see it. `steps` is never sent to it.
+
+    The true cost includes the documents that were skipped as unreadable, and the work of predicates
+    and of functions with a role. With a range query it would reveal hidden values.
+    """
+    if not rt.exact_stats:
+        return Stats(1, rt.own_reads, rt.own_writes, steps)
+    compute_ops, view = 1 + steps // STEPS_PER_COMPUTE_OP, rt.view
+    return Stats(compute_ops, rt.reads, rt.writes, steps, view.bytes_read, view.bytes_written)
 
 
 def _log_lines(rt: Runtime) -> tuple[LogLine, ...]:
@@ -165,7 +180,7 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
         case DocumentArgument():
             return document_argument(rt, value)
         case Ref():
-            return Doc(value.coll, value.id)
+            return Doc(value.coll, value.id, author=rt.context)
         case IdResult():
             return Id(value.id)
     return value
@@ -199,7 +214,7 @@ def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
         raise InvalidValue(f"no such module '{argument.coll}'")
     if argument.id is None:
         raise InvalidValue(f"{argument.tag} field 'id' is required")
-    return Doc(number, argument.id)
+    return Doc(number, argument.id, author=rt.context)
 
 
 def _legacy_document_argument(rt: Runtime, coll: str, text: str) -> Doc:
@@ -213,13 +228,14 @@ def _legacy_document_argument(rt: Runtime, coll: str, text: str) -> Doc:
     doc_id = parse_decimal(text)
     if doc_id is None:
         raise InvalidValue(f"invalid document id '{text}'")
-    return Doc(number, doc_id)
+    return Doc(number, doc_id, author=rt.context)
 
 
 def _definition(rt: Runtime, system: int, name: str, description: str) -> Doc:
-    if find_definition(rt, system, name) is None:
+    doc = Doc(system, 0, name=name, author=rt.context)
+    if read(rt, doc) is None and missing_cause(rt, doc) == "not found":
         raise InvalidValue(f"no such {description} '{name}'")
-    return Doc(system, 0, name=name)
+    return doc
 
 
 def _user_collection(rt: Runtime, name: str) -> int | None:

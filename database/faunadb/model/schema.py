@@ -147,12 +147,19 @@ SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
 
 
 class FunctionDefinition(msgspec.Struct, frozen=True):
+    """One user-defined function.
+
+    `written_by` is "admin", "server" or, for user-defined roles, "user". It limits the privileges
+    with which the body runs.
+    """
+
     id: int
     name: str
     body: str
     alias: str | None = None
     role: str | None = None
     signature: str | None = None
+    written_by: str = "admin"
 
 
 class Schema(msgspec.Struct, frozen=True):

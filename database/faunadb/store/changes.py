@@ -117,6 +117,15 @@ def changes_in(
     return assign_ordinals(in_range, after)
 
 
+def ordered_by_id(changes: Iterable[Change]) -> list[Change]:
+    """Order each transaction's changes by document ID, and use that ID plus 1 as the ordinal.
+
+    These positions are for a caller that cannot read every document. An ordinary ordinal would
+    reveal how many hidden documents the transaction wrote, and where they sort in an index.
+    """
+    return sorted(Change(ts, min(doc_id + 1, ORDINAL_MAX), doc_id) for ts, _, doc_id in changes)
+
+
 def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) -> list[Change]:
     """Turn sorted (timestamp, key) pairs into changes, keeping those after the position `after`."""
     changes: list[Change] = []

@@ -204,6 +204,7 @@ def function_definition(doc_id: int, data: Fields) -> FunctionDefinition:
         alias=_text(data.get("alias")),
         role=_text(data.get("role")),
         signature=_text(data.get("signature")),
+        written_by=str(data.get("written_by", "admin")),
     )
 
 

@@ -13,7 +13,7 @@ belong to the query's read set (safety rule 3 in `docs/internals/safety.md`).
     JWT                      Has no document. Gets the provider's roles whose predicates accept
                              the payload.
 
-Note: membership requires that the identity document exists. An identity without roles is still
+Note: a token is valid only while its identity document exists. An identity without roles is still
 authenticated, but has only the baseline privileges.
 """
 
@@ -93,7 +93,7 @@ def _scope_document(rt: Runtime, path: str) -> Ref:
 
 
 def _identity_context(rt: Runtime, owner: Ref, token: int | None) -> Context:
-    rt.context = msgspec.structs.replace(rt.context, identity=owner, token=token)
+    rt.context = rt.caller = msgspec.structs.replace(rt.context, identity=owner, token=token)
     roles = _member_roles(rt, owner)
     return msgspec.structs.replace(rt.context, role="", roles=roles)
 
@@ -122,11 +122,14 @@ def _provider_grants_role(rt: Runtime, entry: object) -> bool:
 
 
 def _member_roles(rt: Runtime, owner: Ref) -> tuple[str, ...]:
-    """Return the names of all roles that the document is a member of."""
+    """Return the names of all roles that the document is a member of.
+
+    Raises `Unauthorized` if the document does not exist.
+    """
     definition = rt.schema.collections.get(owner.coll)
     document = None if definition is None else rt.view.get(owner.coll, owner.id)
     if definition is None or document is None:
-        return ()
+        raise unauthorized()
     names = {definition.name, definition.alias} - {None}
     roles = []
     for role, fields in sorted(rt.schema.roles.items()):

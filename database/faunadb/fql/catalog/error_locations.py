@@ -13,9 +13,15 @@ from collections.abc import Mapping, Sequence
 
 from faunadb.errors import QueryError
 from faunadb.fql.catalog.validate_schema import SchemaError, find_schema_errors
-from faunadb.fql.fsl.files import InvalidSchemaFiles, ParsedSchema, current_files, parse_files
+from faunadb.fql.fsl.files import (
+    InvalidSchemaFiles,
+    ParsedSchema,
+    current_files,
+    parse_files,
+    without_access_rules,
+)
 from faunadb.fql.fsl.nodes import Collection, DefinedField, Item
-from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.state import SERVER_ROLES, Runtime
 from faunadb.fql.syntax.diagnostics import Diagnostic
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
@@ -29,7 +35,10 @@ def check_schema(rt: Runtime) -> None:
     if errors:
         # Locating the errors prints and parses every definition. Validation has just read them.
         rt.charge(rt.view.bytes_read // 4)
-        files = current_files(rt)
+        # The excerpts show only definitions that the caller can read.
+        files = current_files(rt) if rt.caller.role in SERVER_ROLES else {}
+        if rt.caller.role != "admin":
+            files = without_access_rules(files)
         lines = [
             f"    {line}" for line in _render_errors(errors, parse_files(files), files).split("\n")
         ]

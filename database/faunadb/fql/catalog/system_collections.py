@@ -25,6 +25,7 @@ from faunadb.fql.catalog.protection import collection_deletion_failure
 from faunadb.fql.catalog.validate import (
     ACTIONS,
     check_access_provider,
+    check_collection_code,
     check_database,
     check_function,
     check_key,
@@ -46,7 +47,7 @@ from faunadb.fql.documents.writes import (
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
 from faunadb.fql.runtime.budget import READ_STEPS, STEPS_OFF_LOOP
-from faunadb.fql.runtime.documents import RESERVED_FIELDS, lookup, not_found_error, read
+from faunadb.fql.runtime.documents import RESERVED_FIELDS, document_value, not_found_error, read
 from faunadb.fql.runtime.errors import (
     ConstraintFailure,
     constraint_error,
@@ -121,7 +122,8 @@ _CHECKS: dict[int, Callable[[Runtime, Fields, Document | None], list[ConstraintF
     SystemCollection.TOKEN: check_secret_owner,
     SystemCollection.CREDENTIAL: check_secret_owner,
 }
-_HASHES = frozenset({"secret_hash", "password_hash"})
+_INTERNAL_FIELDS = frozenset({"secret_hash", "password_hash", "written_by"})
+_WRITERS = ("admin", "server", "user")  # From the most to the least trusted.
 _UNIQUE_NAMES = (
     SystemCollection.ROLE,
     SystemCollection.ACCESS_PROVIDER,
@@ -159,8 +161,23 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
         stored = add_secret(rt, doc, stored)
     if coll == SystemCollection.COLLECTION:
         plan_migration(rt, stored, None, has_documents=False)
+    if coll == SystemCollection.FUNCTION:
+        stored = _with_writer(rt, stored, data)
     write(rt, doc, stored)
     return doc
+
+
+def _with_writer(rt: Runtime, stored: Fields, given: Fields) -> Fields:
+    """Set a function's `written_by` (see `FunctionDefinition`), which is omitted for an admin.
+
+    A write that gives the body or the role vouches for the body. Any other write, such as a rename,
+    cannot make the function more trusted.
+    """
+    writer = rt.context.role or "user"
+    previous = stored.pop("written_by", "admin")
+    if given.get("body") is None and given.get("role") is None:
+        writer = max(writer, previous, key=_WRITERS.index)
+    return stored if writer == "admin" else {**stored, "written_by": writer}
 
 
 def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
@@ -198,6 +215,8 @@ def validate_definition(
     ]
     if not failures:
         failures += _CHECKS[coll](rt, stored, old)
+    if not failures and coll == SystemCollection.COLLECTION:
+        failures += check_collection_code(rt, stored, before)
     if failures:
         raise constraint_error(action, subject, failures)
     if coll in _UNIQUE_NAMES:
@@ -275,8 +294,8 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
     document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
         raise not_found_error(rt, doc)
-    hidden = {key: value for key, value in document.data.items() if key in _HASHES}
-    base = {key: value for key, value in document.data.items() if key not in _HASHES}
+    hidden = {key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS}
+    base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
     for generated in ("global_id", "audience"):
         if generated in base:
@@ -296,9 +315,13 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
     )
     if doc.coll == SystemCollection.CREDENTIAL:
         stored = hash_password(rt, stored)
+    if doc.coll == SystemCollection.FUNCTION:
+        stored = _with_writer(rt, stored, data)
     write(rt, updated, stored, migration_steps(rt, stored, document))
     if doc.name is not None and stored["name"] != document.data["name"]:
+        own_writes = rt.own_writes  # The number of roles and keys that change stays hidden.
         rename_references(rt, doc.coll, str(document.data["name"]), stored["name"])
+        rt.own_writes = own_writes
     return updated
 
 
@@ -350,7 +373,7 @@ def _renamed(value: Any, old: str, new: str) -> Any:
 def delete(rt: Runtime, doc: Doc) -> Doc:
     """Delete a definition or secret. Raises `constraint_failure` for any `deletion_failures`."""
     check_write_allowed(rt, "delete", "delete", doc.coll)
-    document = lookup(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
+    document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
         raise not_found_error(rt, doc)
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
@@ -383,13 +406,12 @@ def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailur
         for other in rt.view.scan(coll):
             rt.charge(1)
             if other.data.get("role") == name and not _is_child_database_key(other):
-                label = str(other.data.get("name", other.id))
-                text = (
-                    f"The {kind} `{label}` refers to this document by its previous "
-                    f"identifier `{name}`."
-                )
+                subject = f"A {kind}"
+                if read(rt, document_value(rt, other, None)) is not None:
+                    subject = f"The {kind} `{other.data.get('name', other.id)!s}`"
+                text = f"{subject} refers to this document by its previous identifier `{name}`."
                 failures.append(((("name",),), text))
-    return failures
+    return list(dict.fromkeys(failures))
 
 
 def child_database_keys(rt: Runtime, database: str) -> list[Document]:

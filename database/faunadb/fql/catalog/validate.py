@@ -58,7 +58,33 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
                 "roles, databases or access providers. Use an admin secret."
             )
             failures.append(((("role",),), text))
+        elif not rt.context.role and role not in (*rt.context.roles, "client"):
+            text = (
+                f"Cannot give a function the role `{role}`, because the caller does not have that "
+                "role. Use an admin or server secret."
+            )
+            failures.append(((("role",),), text))
     return failures
+
+
+def check_collection_code(rt: Runtime, data: Fields, before: Fields) -> list[ConstraintFailure]:
+    """Reject code that a user-defined role adds to a collection, as it runs with other roles."""
+    if rt.context.role:
+        return []
+    code, old_code = _collection_code(data), _collection_code(before)
+    text = "Only an admin or server secret can add or change computed fields and check constraints."
+    return [
+        (((field,),), text)
+        for field, items in code.items()
+        if any(item not in old_code[field] for item in items)
+    ]
+
+
+def _collection_code(data: Fields) -> dict[str, list[Any]]:
+    return {
+        "computed_fields": list(data.get("computed_fields", {}).items()),
+        "constraints": [item for item in data.get("constraints", ()) if "check" in item],
+    }
 
 
 def _can_grant_privileges(rt: Runtime, role: str) -> bool:
@@ -67,7 +93,7 @@ def _can_grant_privileges(rt: Runtime, role: str) -> bool:
     """
     return any(
         privilege["resource"] in _ACCESS_CONTROL_COLLECTIONS
-        and any(map(privilege["actions"].get, _WRITE_ACTIONS))
+        and any(map(privilege.get("actions", {}).get, _WRITE_ACTIONS))
         for privilege in as_object_list(rt.schema.roles.get(role, {}).get("privileges"))
     )
 

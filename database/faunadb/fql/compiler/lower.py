@@ -280,9 +280,8 @@ def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
 def _closure(code: LambdaCode, scope: Scope) -> Code:
     slots = [scope.names[name] for name in code.captures]
     if not slots:
-        function = Lambda(code, [])
-        return lambda rt, frame: function
-    return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots])
+        return lambda rt, frame: Lambda(code, [], rt.context)
+    return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots], rt.context)
 
 
 def _lambda(node: LambdaNode, scope: Scope) -> Code:

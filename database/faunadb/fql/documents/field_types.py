@@ -7,8 +7,6 @@ Note: a missing field is checked as null. Stored objects never contain null fiel
 
 from typing import Any
 
-import msgspec
-
 from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.documents.type_errors import find_field_mismatches, find_mismatches
@@ -115,7 +113,7 @@ def default_value(rt: Runtime, text: str, source: str, path: Path) -> Any:
     Raises `constraint_failure` if the evaluation fails or the result cannot be stored.
     """
     limit, place, context = rt.effect_limit, rt.effect_scope, rt.context
-    rt.context = msgspec.structs.replace(context, role="", roles=(), identity=None, token=None)
+    rt.context = context.child(role="", roles=(), identity=None, token=None)
     rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "default values"
     try:
         value = rt.call(Lambda(rt.compiler.expression(text, source), []), [])

@@ -22,9 +22,11 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.documents.field_types import check_fields, with_defaults
+from faunadb.fql.documents.identities import delete_secrets
 from faunadb.fql.documents.type_errors import provided_type
 from faunadb.fql.runtime.authorization import (
     SYSTEM_NAMES,
+    as_role,
     authorize,
     is_authorized,
     predicate_document,
@@ -37,9 +39,9 @@ from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import READ, WRITE, Doc, Lambda, Runtime
 from faunadb.fql.runtime.storable import apply_patch, to_stored, without_nulls
 from faunadb.fql.runtime.view import Document
-from faunadb.model.schema import CollectionDefinition
+from faunadb.model.schema import CollectionDefinition, SystemCollection
 from faunadb.model.times import TIME_MAX
-from faunadb.model.values import Time
+from faunadb.model.values import Ref, Time
 
 Fields = dict[str, Any]
 _get_path = attrgetter("path")
@@ -55,6 +57,8 @@ def check_write_allowed(rt: Runtime, name: str, action: str, coll: int) -> None:
     if rt.at is not None:
         raise query_error("invalid_write", "Cannot write at a snapshot time in the past.")
     require_privilege(rt, action, coll)
+    if coll <= SystemCollection.KEY:  # Validating a definition reads roles and keys.
+        rt.on_admin_data()
 
 
 def writable_collection(rt: Runtime, coll: int) -> CollectionDefinition:
@@ -77,6 +81,7 @@ def record_write(rt: Runtime) -> None:
     """Count a write and invalidate the cached document versions, which it may have changed."""
     rt.epoch += 1
     rt.writes += 1
+    rt.own_writes += not rt.context.function_role
     rt.charge(WRITE_STEPS)
 
 
@@ -98,6 +103,7 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
     authorize(rt, "create", coll, lambda: [pending_document(rt, doc, without_nulls(provided), ttl)])
     if doc_id is not None:
         check_id_unused(rt, coll, doc_id, definition.name)
+        delete_secrets(rt, Ref(coll, doc_id), is_new=True)
     if not raw:
         reject_reserved_fields(data, _RESERVED_EXCEPT_ID, "create", subject)
     put(
@@ -347,14 +353,19 @@ def _child_value(value: Any, part: str | int) -> Any:
 def check_constraints(
     rt: Runtime, definition: CollectionDefinition, doc: Doc, action: str, subject: str
 ) -> None:
-    """Evaluate all check constraints and raise one `constraint_failure` for those that fail."""
+    """Evaluate all check constraints and raise one `constraint_failure` for those that fail.
+
+    They run with the `server` role, so that a constraint holds for the documents that the writer
+    cannot read.
+    """
+    context = as_role(rt.context, "server").with_cap()
     failures: list[ConstraintFailure] = []
     limit, place = rt.effect_limit, rt.effect_scope
     rt.effect_limit, rt.effect_scope = READ, "check constraints"
     try:
         for check in definition.checks:
             code = rt.compiler.function(check.body, f"*check_constraint:{check.name}*")
-            result = rt.call(Lambda(code, []), [doc])
+            result = rt.run_as(context, rt.call, Lambda(code, []), [doc])
             if result is False or result is None:
                 text = f"Document failed check constraint `{check.name}`"
                 failures.append(((), text))
@@ -379,6 +390,7 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     definition = writable_collection(rt, doc.coll)
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
     rt.view.delete(definition, doc.id)
+    delete_secrets(rt, Ref(doc.coll, doc.id), is_new=False)
     record_write(rt)
     return Doc(doc.coll, doc.id, cause="deleted")
 

@@ -32,7 +32,7 @@ STORED_STEPS_MAX = STEPS_OFF_LOOP
 class _NoReadView:
     """A view that provides the schema and rejects every read and write."""
 
-    bytes_read = 0
+    bytes_read = bytes_written = 0
     ancestors = ()
 
     def __init__(self, schema: Schema) -> None:

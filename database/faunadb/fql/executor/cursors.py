@@ -3,11 +3,12 @@
 Tokens are stateless, so any member can resume one. A token is the Base64 encoding of a MessagePack
 body that AES-SIV (RFC 5297) encrypts and authenticates:
 
-    [version, kind, scope, incarnation, snapshot or null, page size, position, set]
+    [version, kind, scope, incarnation, issuer, time of issue, snapshot or null, page size,
+     position, set]
 
 The set is stored as its tree (see `sets.py`). Its functions are stored as source text with their
-captured values, which the client may not be allowed to see. A token that fails verification raises
-`invalid_cursor`.
+captured values, which the client may not be allowed to see. `cursor_authors` decides with which
+privileges they run. A token that fails verification raises `invalid_cursor`.
 
 Invariants: the body is never decoded before it has been authenticated.
 
@@ -18,28 +19,32 @@ import base64
 import binascii
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from faunadb.errors import Malformed
+from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, encode_issuer
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
-from faunadb.fql.executor.sets import SETS, IndexSet, freeze_order
+from faunadb.fql.executor.sets import SETS, AllSet, IndexSet, freeze_order
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.state import (
     PAGE_SIZE_MAX,
+    SERVER_ROLES,
     BoundMethod,
     Collection,
+    Context,
     Cursor,
     Doc,
     EventSource,
     Id,
     Lambda,
     Module,
+    ReadTime,
     Runtime,
     SetValue,
     UserFunction,
@@ -58,13 +63,29 @@ from faunadb.model.values import (
     resolved,
 )
 
-VERSION = 3
+VERSION = 4
 KEY_BYTES = 32
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
 )
 _NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
+
+
+class DecodedCursor(NamedTuple):
+    """The contents of a cursor or an event source token. Times are in microseconds.
+
+    `snapshot` is the time at which to read the page or to start the events, or None for now.
+    Unlike the start of the events, `issued_us` is always authenticated. `context` holds the
+    privileges with which to read the page.
+    """
+
+    source: SetValue
+    position: Any
+    size: int
+    snapshot: int | None
+    issued_us: int
+    context: Context
 
 
 def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
@@ -92,13 +113,14 @@ def encode_event_source(rt: Runtime, source: EventSource) -> str:
     )
 
 
-def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None]:
-    """Return an event source and its start time in microseconds, or None to start now.
+def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None, int]:
+    """Return an event source, its start time or None to start now, and its time of issue.
 
-    Raises `invalid_cursor`.
+    The times are in microseconds. Raises `invalid_cursor`.
     """
-    source, fields, _, start = decode_cursor(rt, token, "events")
-    return EventSource(source, tuple(tuple(path) for path in fields)), start
+    cursor = decode_cursor(rt, token, "events")
+    fields = tuple(tuple(path) for path in cursor.position)
+    return EventSource(cursor.source, fields), cursor.snapshot, cursor.issued_us
 
 
 def _encrypt_token(
@@ -106,8 +128,8 @@ def _encrypt_token(
 ) -> str:
     context = rt.context
     body = encode_value(
-        [VERSION, kind, rt.schema.scope, context.incarnation, snapshot, size,
-         _encode(rt, position), _encode(rt, source)]
+        [VERSION, kind, rt.schema.scope, context.incarnation, encode_issuer(rt),
+         rt.view.snapshot_ts, snapshot, size, _encode(rt, position), _encode(rt, source)]
     )  # fmt: skip
     rt.charge(len(body) >> 5)
     return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
@@ -118,15 +140,14 @@ def _cipher(key: bytes) -> AESSIV:
     return AESSIV(key)
 
 
-def decode_cursor(
-    rt: Runtime, text: str, kind: str = "page"
-) -> tuple[SetValue, Any, int, int | None]:
-    """Return (set, position, page size, snapshot). Raises `invalid_cursor`.
+def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
+    """Return the contents of a cursor. Raises `invalid_cursor`.
 
     A time after the dot is the commit time of the transaction that issued the cursor. It replaces
     the `TransactionTime` placeholders in the position and the set, and is the start time of an
     event source. It is not authenticated, so it is never used as the snapshot of a page: that would
-    let a client read the past without the privilege.
+    let a client read the past without the privilege. For the same reason, a caller with limited
+    privileges resumes another caller's page at the present time.
     """
     if len(text) > TOKEN_CHARS_MAX:
         raise invalid_cursor()
@@ -142,7 +163,8 @@ def decode_cursor(
         raise invalid_cursor() from None
     try:
         decoded: Any = decode_value(body)
-        version, token_kind, scope, incarnation, snapshot, size, position, tree = decoded
+        version, token_kind, scope, incarnation, issuer, issued_us, *page = decoded
+        snapshot, size, position, tree = page
     except (Malformed, ValueError, TypeError):
         raise invalid_cursor() from None
     if (version, token_kind, scope, incarnation) != (
@@ -152,12 +174,18 @@ def decode_cursor(
     if time is not None:
         position, tree = resolved(position, time), resolved(tree, time)
         snapshot = time.micros if kind == "events" else snapshot
-    source = _decode(rt, tree)
+    authors = CursorAuthors(rt, issuer)
+    if kind == "page" and not authors.is_own and rt.caller.role not in SERVER_ROLES:
+        snapshot = None
+    decoder = _Decoder(rt, authors)
+    source = decoder.decode(tree)
     assert isinstance(source, SetValue)
     assert isinstance(size, int)
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
-    return source, _decode(rt, position), size, snapshot
+    return DecodedCursor(
+        source, decoder.decode(position), size, snapshot, issued_us, authors.context
+    )
 
 
 # ---------------------------------------------------------------- values
@@ -173,6 +201,8 @@ def _encode(rt: Runtime, value: Any) -> Any:
     match value:
         case Long():
             return ["L", int(value)]
+        case ReadTime():
+            return ["t", int(value), encode_author(rt, value.author)]
         case list() | tuple():
             return ["[", *(_encode(rt, item) for item in value)]
         case dict():
@@ -183,7 +213,8 @@ def _encode(rt: Runtime, value: Any) -> Any:
         case Id():
             return str(value.value)
         case Doc():
-            return ["d", value.coll, value.id, value.name, value.at]
+            at, author = _encode(rt, value.at), encode_author(rt, value.author)
+            return ["d", value.coll, value.id, value.name, at, value.cause, author]
         case Module():
             return ["m", value.name]
         case Collection():
@@ -193,16 +224,22 @@ def _encode(rt: Runtime, value: Any) -> Any:
         case EventSource():
             return ["e", _encode(rt, value.source), [list(path) for path in value.fields]]
         case UserFunction():
-            return ["u", value.definition.name]
+            return ["u", value.definition.name, encode_author(rt, value.author)]
         case BoundMethod():
-            return ["b", _encode(rt, value.this), value.method.name]
+            return [
+                "b",
+                _encode(rt, value.this),
+                value.method.name,
+                encode_author(rt, value.author),
+            ]
         case Bound():
             return ["r", list(value.values), value.id, value.exclusive]
         case Lambda():
             return _encode_lambda(rt, value)
         case SetValue():
             fields = [_encode(rt, getattr(value, name)) for name in _encoded_fields(type(value))]
-            return ["s", value.tag, *fields, _index_id(rt, value)]
+            author = encode_author(rt, getattr(value, "author", None))
+            return ["s", value.tag, *fields, _index_id(rt, value), author]
     raise AssertionError(f"{kind.__name__} cannot be in a cursor")
 
 
@@ -219,74 +256,89 @@ def _encoded_fields(set_type: type) -> tuple[str, ...]:
 
 def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
     captured = [_encode(rt, item) for item in value.captured]
-    return ["f", value.code.text(), list(value.code.captures), captured]
+    return [
+        "f",
+        value.code.text(),
+        list(value.code.captures),
+        captured,
+        encode_author(rt, value.author),
+    ]
 
 
-def _decode(rt: Runtime, value: Any) -> Any:
-    if type(value) is not list:
-        return value
-    rt.charge(1)
-    match value:
-        case ["L", number]:
-            return Long(number)
-        case ["[", *items]:
-            return [_decode(rt, item) for item in items]
-        case ["{", fields]:
-            return {key: _decode(rt, item) for key, item in fields.items()}
-        case ["d", coll, doc_id, name, at]:
-            return Doc(coll, doc_id, at, name=name)
-        case ["m", name]:
-            return MODULES.get(name) or _NESTED_MODULES[name]
-        case ["c", coll, name]:
-            return Collection(coll, name)
-        case ["k", text]:
-            return Cursor(text)
-        case ["e", source, fields]:
-            return EventSource(_decode(rt, source), tuple(tuple(path) for path in fields))
-        case ["u", name]:
-            return _decode_function(rt, name)
-        case ["b", this, name]:
-            return _decode_method(rt, _decode(rt, this), name)
-        case ["r", values, doc_id, exclusive]:
-            return Bound(tuple(values), doc_id, exclusive)
-        case ["f", text, captures, captured]:
-            code = rt.compiler.closure(text, tuple(captures), "*decoded_set*")
-            return Lambda(code, [_decode(rt, item) for item in captured])
-        case ["s", tag, *fields, index]:
-            source = _decode_set(rt, tag, fields)
-            if _index_id(rt, source) != index:
-                raise invalid_cursor()
-            return source
-    raise invalid_cursor()
+class _Decoder:
+    """Converts the encoded values of one cursor to run-time values."""
 
+    def __init__(self, rt: Runtime, authors: CursorAuthors) -> None:
+        self._rt, self._author = rt, authors.decode
 
-def _decode_function(rt: Runtime, name: str) -> UserFunction:
-    for definition in rt.schema.functions.values():
-        if definition.name == name:
-            return UserFunction(definition, name)
-    raise invalid_cursor()
+    def decode(self, value: Any) -> Any:
+        if type(value) is not list:
+            return value
+        self._rt.charge(1)
+        match value:
+            case ["L", number]:
+                return Long(number)
+            case ["[", *items]:
+                return [self.decode(item) for item in items]
+            case ["{", fields]:
+                return {key: self.decode(item) for key, item in fields.items()}
+            case ["m", name]:
+                return MODULES.get(name) or _NESTED_MODULES[name]
+            case ["c", coll, name]:
+                return Collection(coll, name)
+            case ["k", text]:
+                return Cursor(text)
+            case ["e", source, fields]:
+                return EventSource(self.decode(source), tuple(tuple(path) for path in fields))
+            case ["r", values, doc_id, exclusive]:
+                return Bound(tuple(values), doc_id, exclusive)
+        return self._decode_authored(value)
 
-
-def _decode_method(rt: Runtime, this: Any, name: str) -> Any:
-    if this is None:
-        method = GLOBALS.get(name)
-    else:
-        method = find_method(this, name)
-        if method is None and isinstance(this, Collection):
-            method = index_method(rt, this.id, name)
-    if method is None:
+    def _decode_authored(self, value: list[Any]) -> Any:
+        match value:
+            case ["t", micros, author]:
+                return ReadTime(micros, self._author(author))
+            case ["d", coll, doc_id, name, at, cause, author]:
+                context = None if author is None else self._author(author)
+                return Doc(coll, doc_id, self.decode(at), name=name, cause=cause, author=context)
+            case ["u", name, author]:
+                return self._function(name, self._author(author))
+            case ["b", this, name, author]:
+                return self._method(self.decode(this), name, author)
+            case ["f", text, captures, captured, author]:
+                code = self._rt.compiler.closure(text, tuple(captures), "*decoded_set*")
+                return Lambda(code, [self.decode(item) for item in captured], self._author(author))
+            case ["s", tag, *fields, index, author]:
+                source = self._set(tag, fields, author)
+                if _index_id(self._rt, source) != index:
+                    raise invalid_cursor()
+                return source
         raise invalid_cursor()
-    return method if this is None else BoundMethod(this, method)
 
+    def _function(self, name: str, author: Context) -> UserFunction:
+        for definition in self._rt.schema.functions.values():
+            if definition.name == name:
+                return UserFunction(definition, name, author)
+        raise invalid_cursor()
 
-def _decode_set(rt: Runtime, tag: str, fields: list[Any]) -> SetValue:
-    set_type = SETS[tag]
-    decoded = [_decode(rt, item) for item in fields]
-    if tag == "order":
-        decoded[1] = tuple((function, descending) for function, descending in decoded[1])
-    source = set_type(*decoded)
-    if isinstance(source, IndexSet):
-        source = replace(source, terms=tuple(source.terms))
-        if source.definition(rt) is None:
+    def _method(self, this: Any, name: str, author: Any) -> Any:
+        method: Any = GLOBALS.get(name) if author is None else find_method(this, name)
+        if method is None and isinstance(this, Collection):
+            method = index_method(self._rt, this.id, name)
+        if method is None:
             raise invalid_cursor()
-    return source
+        return method if author is None else BoundMethod(this, method, self._author(author))
+
+    def _set(self, tag: str, fields: list[Any], author: Any) -> SetValue:
+        set_type = SETS[tag]
+        decoded = [self.decode(item) for item in fields]
+        if tag == "order":
+            decoded[1] = tuple((function, descending) for function, descending in decoded[1])
+        if set_type in (AllSet, IndexSet):
+            decoded.append(self._author(author))
+        source = set_type(*decoded)
+        if isinstance(source, IndexSet):
+            source = replace(source, terms=tuple(source.terms))
+            if source.definition(self._rt) is None:
+                raise invalid_cursor()
+        return source

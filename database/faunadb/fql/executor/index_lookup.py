@@ -12,7 +12,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.executor.sets import AllSet, IndexSet
 from faunadb.fql.runtime.authorization import may_list
-from faunadb.fql.runtime.documents import collection_name, lookup
+from faunadb.fql.runtime.documents import collection_name, read
 from faunadb.fql.runtime.errors import invalid_argument, permission_denied, query_error, wrong_arity
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Doc, Runtime
@@ -59,6 +59,7 @@ def index_call(
         backward=False,
         at=rt.explicit_at,
         size=PAGE_SIZE,
+        author=rt.context,
     )
 
 
@@ -155,7 +156,7 @@ def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
     """Convert a document or an ID to a bound on document IDs. Raises `invalid_argument`."""
     if type(value) is Doc:
         if value.name is not None and not value.id:
-            lookup(rt, value)  # Resolves the definition's name to its ID.
+            read(rt, value)  # Resolves the definition's name to its ID.
         return value.id
     doc_id = coerce_id(value)
     if doc_id is MISMATCH:
@@ -171,4 +172,6 @@ def all_documents(rt: Runtime, coll: int, bounds: Any = _OPEN) -> AllSet:
         start, end = parse_range(bounds)
         lower = None if start is _OPEN else document_bound(rt, "from", start)
         upper = None if end is _OPEN else document_bound(rt, "to", end)
-    return AllSet(coll, lower, upper, backward=False, at=rt.explicit_at, size=PAGE_SIZE)
+    return AllSet(
+        coll, lower, upper, backward=False, at=rt.explicit_at, size=PAGE_SIZE, author=rt.context
+    )

@@ -67,7 +67,7 @@ def global_value(rt: Runtime, name: str) -> Any:
         return UNBOUND
     if isinstance(definition, CollectionDefinition):
         return Collection(definition.id, name)
-    return UserFunction(definition, name)
+    return UserFunction(definition, name, rt.context)
 
 
 def unbound_variable(name: str) -> QueryError:
@@ -118,12 +118,12 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
             return getter(rt, this)
     method = find_method(this, name)
     if method is not None:
-        return BoundMethod(this, method)
+        return BoundMethod(this, method, rt.context)
     if kind is Module and this.name == "FQL":
         found = fql_member(name)
         return None if found is UNBOUND else found
     index = index_method(rt, this.id, name) if kind is Collection else None
-    return None if index is None else BoundMethod(this, index)
+    return None if index is None else BoundMethod(this, index, rt.context)
 
 
 def is_missing_method(rt: Runtime, this: Any, name: str) -> bool:
@@ -151,12 +151,16 @@ def resolve_callee(rt: Runtime, this: Any, name: str) -> Any:
     method = find_method(this, name)
     kind = type(this)
     if method is not None:
-        return _bind_document_method(rt, this, method) if kind is Doc else BoundMethod(this, method)
+        return (
+            _bind_document_method(rt, this, method)
+            if kind is Doc
+            else BoundMethod(this, method, rt.context)
+        )
     if kind is Collection:
         index = index_method(rt, this.id, name)
         if index is None:
             raise unknown_function(name, this.name)
-        return BoundMethod(this, index)
+        return BoundMethod(this, index, rt.context)
     if kind is dict:
         if name not in this:
             raise unknown_function(name, type_name(this))
@@ -178,7 +182,7 @@ def _bind_document_method(rt: Runtime, this: Doc, method: Method) -> BoundMethod
     if method.name != "exists":
         rt.require_effect(READ, "Reading a field")
         read_existing(rt, this, method.name)
-    return BoundMethod(this, method)
+    return BoundMethod(this, method, rt.context)
 
 
 SUBSCRIPTABLE = frozenset({type(None), list, str, dict, Doc})

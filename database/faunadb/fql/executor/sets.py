@@ -13,7 +13,8 @@ iteration. The form of a position depends on the set:
     concat                             [0 or 1 for the side, position in that side]
 
 A set's `at` is the timestamp of the `at(t)` expression in which it was created. None means that it
-uses the snapshot in effect when it is read. `size` is its page size.
+uses the snapshot in effect when it is read. `size` is its page size. The sets that read documents
+select them with the privileges of their `author` (see `Runtime.context_for`).
 
 Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for index sets, or for
 the inner sets of `flatMap`.
@@ -23,14 +24,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from faunadb.fql.runtime.authorization import may_read, may_read_any
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
 from faunadb.fql.runtime.comparison import hash_key, sort_key, structurally_equal
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.documents import document_value, read
+from faunadb.fql.runtime.documents import document_value, read_at
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
-from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Doc, Runtime, SetValue
+from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Doc, Runtime, SetValue
 from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
@@ -48,6 +49,7 @@ class AllSet(SetValue):
     backward: bool
     at: int | None
     size: int
+    author: Context = field(compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         if rt.effect_limit < READ:
@@ -56,9 +58,11 @@ class AllSet(SetValue):
             raise invalid_cursor()
         pinned_ts = self.at if self.at is not None else rt.base_at
         at = pinned_ts if pinned_ts is not None else rt.at
-        is_admin = rt.context.role == "admin"
-        if not is_admin and not may_read_any(rt, self.coll, pinned_ts):
+        reader = rt.context_for(self.author)
+        if not rt.run_as(reader, may_read_any, rt, self.coll, at):
             return
+        if self.coll in ADMIN_ONLY_COLLECTIONS:
+            rt.on_admin_data()
         lower = None if self.lower is None else Bound((), self.lower)
         upper = None if self.upper is None else Bound((), self.upper)
         if after is not None:
@@ -69,7 +73,7 @@ class AllSet(SetValue):
             rt.charge(ROW_STEPS)
             rt.charge_bytes_read()
             doc = document_value(rt, document, self.at, at)
-            if is_admin or may_read(rt, doc, document):
+            if rt.run_as(reader, may_read, rt, doc, document, at):
                 yield doc, document.id
 
     def reverse(self) -> SetValue:
@@ -89,6 +93,7 @@ class IndexSet(SetValue):
     backward: bool
     at: int | None
     size: int
+    author: Context = field(compare=False)
     origin: Any = field(default=None, compare=False)  # Used only for performance hints.
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
@@ -112,11 +117,14 @@ class IndexSet(SetValue):
             definition, self.coll, self.terms,
             lower=lower, upper=upper, reverse=self.backward, at=at, charge=charge_row,
         )  # fmt: skip
+        reader = rt.context_for(self.author)
+        reports_hints = rt.exact_stats or not reader.function_role
         for entry in entries:
             rt.charge(READ_STEPS)
-            doc = Doc(entry.coll, entry.id, self.at)
-            if read(rt, doc) is not None:
-                if rt.hints is not None:
+            doc = Doc(entry.coll, entry.id, self.at, author=reader)
+            # The entry belongs to the version at `at`, so that version decides.
+            if rt.run_as(reader, read_at, rt, doc, at) is not None:
+                if rt.hints is not None and reports_hints:
                     rt.hints.on_index_result(self, doc)
                 yield doc, [list(entry.values), entry.id]
 

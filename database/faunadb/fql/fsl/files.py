@@ -22,6 +22,7 @@ from faunadb.fql.fsl.nodes import Item
 from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.fsl.to_definition import Fields, item_to_definition
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
@@ -165,6 +166,20 @@ def patched_files(files: Files, live: Definitions) -> Files:
         before = patched.get(MAIN, GENERATED_HEADER).rstrip("\n")
         patched[MAIN] = "\n\n".join([before, *missing]) + "\n"
     return {name: text for name, text in patched.items() if text.strip()}
+
+
+def without_access_rules(files: Files) -> Files:
+    """Return `files` without the roles and access providers, which only admins may read."""
+    visible = dict(files)
+    hidden = [
+        location
+        for (coll, _), location in parse_files(files).locations.items()
+        if coll in ADMIN_ONLY_COLLECTIONS
+    ]
+    for location in sorted(hidden, key=lambda location: location.span, reverse=True):
+        start, end = location.span
+        visible[location.file] = visible[location.file][:start] + visible[location.file][end:]
+    return {name: text for name, text in visible.items() if text.strip()}
 
 
 def _replacement_text(file: str, location: Location, coll: int, live: Fields | None) -> str:

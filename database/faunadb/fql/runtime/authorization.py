@@ -4,10 +4,11 @@ A caller has either one built-in role or, if `Context.role` is "", the user-defi
 `Context.roles`. An action is allowed if any role allows it. Regardless of its roles, an identity
 may read its own credential, and read and delete all of its own tokens.
 
-Every document that the caller sees passes through `may_read`. Writes check `require_privilege`
-first, and `authorize` once the predicate's arguments are known. Event streams and feeds check
-`may_list` when the source is created and opened. They check `may_read` on the document before and
-after each event, using a `Runtime` at the time of that event.
+Every version that a query sees passes through `may_read`, which judges exactly that version.
+Writes check `require_privilege` first, and `authorize` once the predicate's arguments are known.
+Event streams and feeds check `may_list` when the source is created and opened. They check
+`may_read` on the document before and after each event, using a `Runtime` at the time of that event.
+See safety rules 31 and 32 in `docs/internals/safety.md`.
 
 A predicate runs read-only with the `server` role and may call functions. It sees the caller's
 identity and token. Any result other than true, including an error, denies the action.
@@ -22,7 +23,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.errors import permission_denied
-from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, LambdaCode, Runtime
+from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, LambdaCode, ReadTime, Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import FunctionDefinition, SystemCollection
 
@@ -67,35 +68,65 @@ DENY_ALL = Grant(always=False, predicates=())
 ALLOW_ALL = Grant(always=True, predicates=())
 
 
-def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
-    """Return whether the caller may read `document`, which is a version of `doc`.
+def as_role(context: Context, role: str) -> Context:
+    """Return a child of `context` whose roles are replaced by the role of stored code."""
+    if role in BUILT_IN_ROLES:
+        return context.child(role=role, roles=(), function_role=role, capped=False)
+    return context.child(role="", roles=(role,), function_role=role, capped=False)
 
-    The decision is cached on `doc` for the same caller and version.
+
+def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
+    """Return whether the current context may read `document`, the version of `doc` at `at`.
+
+    A past version must also be readable for the context that chose the time. Otherwise a caller
+    without `history_read` could read history by calling a function with a role inside `at()`.
     """
     context = rt.context
-    role = context.role
-    if role == "admin":
+    if context.role != "admin" and not _may_read_version(rt, doc, document, at):
+        return False
+    past = at if type(at) is ReadTime else rt.past_snapshot
+    if past is not None and past.author is not context:
+        chooser = rt.context_for(past.author)
+        if not rt.run_as(chooser, _may_read_version, rt, doc, document, at):
+            return False
+    if not (doc.counted or context.function_role or rt.in_predicate):
+        doc.counted = True
+        rt.own_reads += 1
+    return True
+
+
+def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
+    """Apply the roles of the current context. The decision is cached on `doc`."""
+    context = rt.context
+    if doc.extra is not None and document.ts is None:
+        return True  # This query generated the secret.
+    if context.role:
+        return _built_in_role_allows(context.role, "read", document.coll)
+    action = _read_action(rt, at)
+    if _owner_may(context, action, document):
         return True
-    if role:
-        return _built_in_role_allows(role, "read", document.coll) or doc.extra is not None
+    grant = _collection_grant(rt, action, document.coll)
+    if grant.always or grant.never:
+        return grant.always
     cached = doc.read_decision
-    if cached is not None and cached[0] is context and cached[1] is document:
-        return bool(cached[2])
-    allowed = (
-        doc.extra is not None  # This query generated the secret.
-        or _owner_may(context, "read", document)
-        or _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), document.coll), (doc,))
-    )
-    doc.read_decision = (context, document, allowed)
+    if cached is not None and cached[0] is context.roles and cached[1] is document:
+        return cached[2]
+    version = predicate_document(rt, doc, document)
+    if at is not None and at != rt.base_at:
+        version.at = version.version_at = int(at)  # Its references are followed at the same time.
+    allowed = _grant_allows(rt, grant, (version,))
+    doc.read_decision = (context.roles, document, allowed)
     return allowed
 
 
-def may_know_missing(rt: Runtime, doc: Doc) -> bool:
-    """Return whether the caller may learn that `doc` does not exist.
+def may_know_missing(rt: Runtime, doc: Doc, at: int | None) -> bool:
+    """Return whether to report `doc`, which is missing or unreadable, as not found.
 
-    Read predicates run on the missing document. Most of them fail on it, which denies access.
+    Read predicates run on a missing document even if `doc` exists, so that the result does not
+    reveal whether it does. Most of them fail on it, which denies access.
     """
-    return _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), doc.coll), (doc,))
+    missing = Doc(doc.coll, doc.id if doc.name is None else -1, name=doc.name, cause="not found")
+    return _grant_allows(rt, _collection_grant(rt, _read_action(rt, at), doc.coll), (missing,))
 
 
 def may_list(rt: Runtime, coll: int) -> bool:
@@ -105,6 +136,11 @@ def may_list(rt: Runtime, coll: int) -> bool:
     pass `may_read`.
     """
     return not _collection_grant(rt, "read", coll).never
+
+
+def may_list_history(rt: Runtime, coll: int) -> bool:
+    """Return whether the caller may read some past versions in a collection."""
+    return not _collection_grant(rt, "history_read", coll).never
 
 
 def may_read_any(rt: Runtime, coll: int, at: int | None) -> bool:
@@ -165,7 +201,8 @@ def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:
 
 def _read_action(rt: Runtime, at: int | None) -> str:
     """Return the action that a read at `at` needs. Resuming a cursor is not a history read."""
-    return "read" if at is None or at == rt.base_at else "history_read"
+    is_current = (at is None or at == rt.base_at) and rt.past_snapshot is None
+    return "read" if is_current else "history_read"
 
 
 def _built_in_role_allows(role: str, action: str, coll: int) -> bool:
@@ -180,6 +217,8 @@ def _collection_grant(rt: Runtime, action: str, coll: int) -> Grant:
     role = rt.context.role
     if role:
         return ALLOW_ALL if _built_in_role_allows(role, action, coll) else DENY_ALL
+    if rt.context.capped and coll in ADMIN_ONLY_COLLECTIONS:
+        return DENY_ALL
     system = SYSTEM_NAMES.get(coll)  # type: ignore[call-overload]
     if system is not None:
         return _cached_grant(rt, action, (str(system), None), coll)
@@ -247,7 +286,9 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         return False
     saved = rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints
-    rt.context = msgspec.structs.replace(rt.context, role="server", roles=())
+    outer = rt.past_snapshot, rt.in_predicate
+    rt.past_snapshot, rt.in_predicate = None, True
+    rt.context = as_role(rt.context, "server")
     rt.effect_limit, rt.effect_scope = min(rt.effect_limit, READ), "predicates"
     rt.at = rt.base_at = rt.hints = None
     logged = len(rt.log)
@@ -257,4 +298,5 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
         return False
     finally:
         rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints = saved
+        rt.past_snapshot, rt.in_predicate = outer
         del rt.log[logged:]

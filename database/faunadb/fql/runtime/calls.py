@@ -7,10 +7,8 @@ that created the set, which the lambda records in `LambdaCode.site`.
 from collections.abc import Sequence
 from typing import Any
 
-import msgspec
-
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_call
+from faunadb.fql.runtime.authorization import as_role, may_call
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import (
     expected_argument,
@@ -25,6 +23,7 @@ from faunadb.fql.runtime.registry import (
     coerce_id,
     user_function_code,
 )
+from faunadb.fql.runtime.signatures import check_arguments
 from faunadb.fql.runtime.stack_traces import add_frame
 from faunadb.fql.runtime.state import (
     READ,
@@ -49,16 +48,18 @@ def call_value(rt: Runtime, function: Any, args: Sequence[Any]) -> Any:
             raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
         return rt.call(function, args)
     if kind is BoundMethod:
-        return function.method(rt, function.this, args)
+        if function.author is rt.context:
+            return function.method(rt, function.this, args)
+        return rt.run_as(rt.context_for(function.author), function.method, rt, function.this, args)
     if kind is UserFunction:
-        return call_user_function(rt, function, args)
+        return rt.run_as(rt.context_for(function.author), call_user_function, rt, function, args)
     if kind is Collection:
         if len(args) != 1:
             raise wrong_arity((1,), len(args))
         doc_id = coerce_id(args[0])
         if doc_id is MISMATCH:
             raise expected_argument("id", "ID", type_name(args[0]))
-        return Doc(function.id, doc_id, rt.explicit_at)
+        return Doc(function.id, doc_id, rt.explicit_at, author=rt.context)
     if not is_callable(function):
         raise type_mismatch("Function", type_name(function))
     return CONSTRUCTORS[function.name](rt, function, args)
@@ -80,21 +81,21 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
     code = user_function_code(rt, function)
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
-    context = rt.context
+    if definition.signature is not None:
+        check_arguments(rt, definition, args)
+    return rt.run_as(_body_context(rt, definition), rt.call, Lambda(code, []), args)
+
+
+def _body_context(rt: Runtime, definition: FunctionDefinition) -> Context:
+    """Return the context for the body of a function, limited by who last wrote the function.
+
+    Only an admin's function can act as an admin. A function that was written with user-defined
+    roles does not inherit the role of a function that calls it.
+    """
+    context = rt.caller if definition.written_by == "user" else rt.context
     if definition.role is not None:
-        rt.context = _as_role(context, definition)
-    try:
-        return rt.call(Lambda(code, []), args)
-    finally:
-        rt.context = context
-
-
-def _as_role(context: Context, definition: FunctionDefinition) -> Context:
-    """Return `context` with the caller's roles replaced by the function's role."""
-    assert definition.role is not None
-    if definition.role in BUILT_IN_ROLES:
-        return msgspec.structs.replace(context, role=definition.role, roles=())
-    return msgspec.structs.replace(context, role="", roles=(definition.role,))
+        context = as_role(context, definition.role)
+    return context if definition.written_by == "admin" else context.with_cap()
 
 
 def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:

@@ -14,7 +14,7 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.arithmetic import display_double
-from faunadb.fql.runtime.documents import as_object, collection_name, read
+from faunadb.fql.runtime.documents import as_object, collection_name, read_whole
 from faunadb.fql.runtime.errors import too_large
 from faunadb.fql.runtime.state import (
     STRING_UNITS_MAX,
@@ -102,7 +102,7 @@ def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:
 def _document(rt: Runtime, doc: Doc, *, nested: bool) -> str:
     if nested:
         return f"[doc {doc.name or doc.id} in {collection_name(rt, doc.coll)}]"
-    document = read(rt, doc)
+    document = read_whole(rt, doc)
     if document is None:
         return "null"
     try:

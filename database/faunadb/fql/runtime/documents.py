@@ -12,7 +12,12 @@ privileges and the effect limit, and records the document's expiry.
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.authorization import SYSTEM_NAMES, may_know_missing, may_read
+from faunadb.fql.runtime.authorization import (
+    ADMIN_ONLY_COLLECTIONS,
+    SYSTEM_NAMES,
+    may_know_missing,
+    may_read,
+)
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import null_access, query_error
 from faunadb.fql.runtime.state import (
@@ -56,7 +61,7 @@ SYSTEM_BY_NAME = {name: int(number) for number, name in SYSTEM_NAMES.items()} | 
 MODULES = {name: Module(name) for name in SYSTEM_NAMES.values()}
 DELETED_COLLECTION = Module("Collection.Deleted")
 # `ttl` is listed because it is exposed from the document's metadata instead of its data.
-HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "ttl"})
+HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "written_by", "ttl"})
 
 
 def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
@@ -65,7 +70,7 @@ def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
     """
     kind = type(value)
     if kind is Ref:
-        return Doc(value.coll, value.id, at)
+        return Doc(value.coll, value.id, at, author=rt.context)
     if kind is dict:
         rt.charge(1 + (len(value) >> 2))
         return {key: from_stored(item, rt, at) for key, item in value.items()}
@@ -117,13 +122,18 @@ def lookup(rt: Runtime, doc: Doc) -> Document | None:
 
     The version is cached on `doc` until the query's next write. Most callers need `read` instead.
     """
-    at = doc.at if doc.at is not None else rt.at
+    return _lookup_at(rt, doc, doc.at if doc.at is not None else rt.at)
+
+
+def _lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     if doc.epoch == rt.epoch and doc.version_at == at:
         return doc.version
     rt.charge(READ_STEPS)
     rt.reads += 1
     document: Document | None
-    if doc.cause == "deleted":
+    if doc.coll in ADMIN_ONLY_COLLECTIONS:
+        rt.on_admin_data()
+    if doc.cause:
         document = None
     elif doc.name is not None and not doc.id:
         document = find_definition(rt, doc.coll, doc.name, at)
@@ -145,12 +155,31 @@ def read(rt: Runtime, doc: Doc) -> Document | None:
     """Return the current version of `doc`, or None if it is missing or the caller may not
     read it.
     """
+    return read_at(rt, doc, doc.at if doc.at is not None else rt.at)
+
+
+def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
+    """Return the version of `doc` at `at`, or None if it is missing or unreadable."""
     if rt.effect_limit < READ:
         rt.require_effect(READ, "Reading a document")
-    document = lookup(rt, doc)
-    if document is None or not may_read(rt, doc, document):
-        return None
-    return document
+    document = _lookup_at(rt, doc, at)
+    if document is None or may_read(rt, doc, document, at):
+        return document
+    if doc.name is not None:
+        doc.id, doc.epoch = 0, -1  # The ID of a definition would reveal that it exists.
+    return None
+
+
+def read_whole(rt: Runtime, doc: Doc) -> Document | None:
+    """Read `doc` for an operation that takes all fields of any value, such as string formatting.
+
+    The context that chose the document must be able to read it too. Otherwise a caller could pass a
+    reference to a function that expects a string or an object, and obtain the whole document.
+    """
+    document = read(rt, doc)
+    if document is None or doc.author is None or doc.author is rt.context:
+        return document
+    return rt.run_as(rt.context_for(doc.author), read, rt, doc)
 
 
 def missing_cause(rt: Runtime, doc: Doc) -> str:
@@ -162,7 +191,7 @@ def missing_cause(rt: Runtime, doc: Doc) -> str:
         return doc.cause
     if doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections:
         return "collection deleted"
-    may_disclose = lookup(rt, doc) is None and may_know_missing(rt, doc)
+    may_disclose = may_know_missing(rt, doc, doc.at if doc.at is not None else rt.at)
     return "not found" if may_disclose else "permission denied"
 
 
@@ -229,7 +258,10 @@ def computed_field_names(rt: Runtime, coll: int) -> tuple[str, ...]:
 
 
 def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:
-    """Evaluate the computed field `name` with the caller's privileges and no write access."""
+    """Evaluate the computed field `name` with the caller's privileges and no write access.
+
+    The privileges are capped, because a server key can change the field.
+    """
     field = next(field for field in definition.computed_fields if field.name == name)
     if rt.computing:
         raise query_error("invalid_computed_field_access", "invalid access of computed field")
@@ -241,7 +273,7 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
     at = rt.at
     rt.at = at if doc.at is None else doc.at
     try:
-        return rt.call(Lambda(code, []), [doc])
+        return rt.run_as(rt.context.with_cap(), rt.call, Lambda(code, []), [doc])
     finally:
         rt.effect_limit, rt.effect_scope, rt.at = limit, scope, at
 
@@ -253,7 +285,7 @@ def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
     if name == "id" and doc.name is None:
         return Id(doc.id)
     if name == "name" and doc.name is not None:
-        document = lookup(rt, doc)
+        document = read(rt, doc) if rt.effect_limit >= READ else None
         return document.data["name"] if document is not None else doc.name
     if name == "coll":
         return collection_value(rt, doc.coll)
@@ -418,7 +450,7 @@ def document_value(
     name = None
     if document.coll in NAMED_COLLECTIONS:
         name = str(document.data.get("name", ""))
-    doc = Doc(document.coll, document.id, at, name=name)
+    doc = Doc(document.coll, document.id, at, name=name, author=rt.context)
     doc.version = document
     doc.epoch, doc.version_at = rt.epoch, at if at is not None else version_at
     rt.reads += 1

@@ -39,6 +39,7 @@ from faunadb.fql.runtime.state import (
     Id,
     Lambda,
     Module,
+    ReadTime,
     Runtime,
     SetValue,
     UserFunction,
@@ -229,4 +230,4 @@ def at_time(rt: Runtime, value: Any) -> int | None:
         )
     if value.micros == rt.view.snapshot_ts:
         return rt.base_at
-    return max(value.micros, LONG_MIN)  # Cursors store the time in 64 bits.
+    return ReadTime(max(value.micros, LONG_MIN), rt.context)  # Cursors store it in 64 bits.

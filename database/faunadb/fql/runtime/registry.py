@@ -434,7 +434,7 @@ def method(
         if name == "()":
             CONSTRUCTORS[owner] = builtin
         elif owner == "":
-            GLOBALS[name] = BoundMethod(None, builtin)
+            GLOBALS[name] = BoundMethod(None, builtin, None)
         elif owner in _SYSTEM_DOCUMENTS:
             SYSTEM_METHODS.setdefault(_SYSTEM_DOCUMENTS[owner], {})[name] = builtin
         elif owner.endswith("#"):

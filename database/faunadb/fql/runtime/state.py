@@ -10,12 +10,16 @@ classes complement the storable types of `model.values`:
 
 Invariants: FQL values are immutable. A set describes its elements and holds no iteration state.
 
+A value that runs code or reads documents records its `author`: the `Context` in which it was
+created. `Runtime.context_for` derives the privileges with which it is used, so that a value does
+not gain a function's role by being passed to that function.
+
 Note: a `Doc` caches the version that it read only until the query's next write. The safety rules
 cited here are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, Self, TypeVar
 
 import msgspec
 
@@ -39,6 +43,20 @@ PAGE_SIZE_MAX = 16_000
 ELEMENTS_MAX = 16_000
 STRING_UNITS_MAX = 16_777_216
 FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a document.
+# The built-in roles that can read every user document and its history.
+SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
+T = TypeVar("T")
+
+
+class ReadTime(int):
+    """The time of an `at` expression in microseconds. Its `author` needs `history_read` too."""
+
+    author: "Context"
+
+    def __new__(cls, micros: int, author: "Context") -> Self:
+        time = super().__new__(cls, micros)
+        time.author = author
+        return time
 
 
 class Id:
@@ -88,15 +106,20 @@ class Doc:
     - `at` is a fixed read time in microseconds. If it is None, each read uses the current
       `Runtime.at`.
     - `version` caches the last read, and is valid for the write `epoch` and the time `version_at`.
-    - `cause` is "deleted" on the value that `delete()` returned, and "" otherwise.
+    - `cause` is set on a value that is missing whatever is stored, such as "deleted" on the result
+      of `delete()`.
+    - `author` chose the document. It is None for the result of a write or a predicate's argument.
+    - `counted` is true once the read has been added to `Runtime.own_reads`.
     - `extra` holds fields that only this value exposes, such as a newly generated secret.
     - `read_decision` caches the result of `authorization.may_read` for one caller and version.
     """
 
     __slots__ = (
         "at",
+        "author",
         "cause",
         "coll",
+        "counted",
         "epoch",
         "extra",
         "id",
@@ -114,7 +137,10 @@ class Doc:
         *,
         name: str | None = None,
         cause: str = "",
+        author: "Context | None" = None,
     ) -> None:
+        self.author = author
+        self.counted = False
         self.coll = coll
         self.id = doc_id
         self.at = at
@@ -124,7 +150,7 @@ class Doc:
         self.version: Document | None = None
         self.epoch = -1
         self.version_at: int | None = None
-        self.read_decision: tuple[Context, Document, bool] | None = None
+        self.read_decision: tuple[tuple[str, ...], Document, bool] | None = None
 
     def __eq__(self, other: object) -> bool:
         return type(other) is Doc and other.key == self.key
@@ -217,11 +243,17 @@ class LambdaCode:
 
 
 class Lambda:
-    """A closure: compiled code and its captured values, in the order of `code.captures`."""
+    """A closure: compiled code and its captured values, in the order of `code.captures`.
 
-    __slots__ = ("captured", "code")
+    `author` is None only for stored code that is called at once and never becomes an FQL value.
+    """
 
-    def __init__(self, code: LambdaCode, captured: list[Any]) -> None:
+    __slots__ = ("author", "captured", "code")
+
+    def __init__(
+        self, code: LambdaCode, captured: list[Any], author: "Context | None" = None
+    ) -> None:
+        self.author = author
         self.code = code
         self.captured = captured
 
@@ -229,9 +261,10 @@ class Lambda:
 class UserFunction:
     """A user-defined function (UDF). `name` is the name or alias that the query used."""
 
-    __slots__ = ("definition", "name")
+    __slots__ = ("author", "definition", "name")
 
-    def __init__(self, definition: FunctionDefinition, name: str) -> None:
+    def __init__(self, definition: FunctionDefinition, name: str, author: "Context") -> None:
+        self.author = author
         self.definition = definition
         self.name = name
 
@@ -256,11 +289,15 @@ class Callee(Protocol):
 
 
 class BoundMethod:
-    """A built-in function bound to its receiver, as produced by `value.method` without a call."""
+    """A built-in function bound to its receiver, as produced by `value.method` without a call.
 
-    __slots__ = ("method", "this")
+    `author` is None for the global functions, which need no privileges.
+    """
 
-    def __init__(self, this: Any, method: Callee) -> None:
+    __slots__ = ("author", "method", "this")
+
+    def __init__(self, this: Any, method: Callee, author: "Context | None") -> None:
+        self.author = author
         self.this = this
         self.method = method
 
@@ -293,6 +330,13 @@ class Context(msgspec.Struct, frozen=True):
     - `cursor_key` signs cursors. Each cursor contains `incarnation`, so that a restored cluster
       rejects older cursors (safety rule 25).
     - `random_bytes` generates the secrets of keys and tokens.
+
+    Each change of privileges within a query creates a child context, so contexts form a tree whose
+    root is the query's caller.
+
+    - `parent` is None for the root, and `depth` is the number of ancestors.
+    - `function_role` is the role that replaced the caller's roles, or "" if none has.
+    - `capped` denies access to the collections that are reserved for admins.
     """
 
     role: str = "admin"
@@ -306,6 +350,20 @@ class Context(msgspec.Struct, frozen=True):
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # Whether to report performance hints.
+    parent: "Context | None" = None
+    depth: int = 0
+    function_role: str = ""
+    capped: bool = False
+
+    def child(self, **changes: Any) -> "Context":
+        """Return a child context with the given fields changed."""
+        return msgspec.structs.replace(self, parent=self, depth=self.depth + 1, **changes)
+
+    def with_cap(self) -> "Context":
+        """Return the context for code that a caller other than an admin may have written."""
+        if self.capped:
+            return self
+        return self.child(role="server" if self.role == "admin" else self.role, capped=True)
 
 
 class Compiler(Protocol):
@@ -357,9 +415,52 @@ class Runtime(msgspec.Struct, eq=False):
     writes: int = 0
     valid_before: int | None = None
     bytes_charged: int = 0
+    caller: Context = Context()  # The root of the tree of contexts.
+    # Whether the query's cost depends only on documents that the caller may read. If not, the
+    # response reports only the documents that were read and written with the caller's own roles.
+    exact_stats: bool = False
+    own_reads: int = 0
+    own_writes: int = 0
+    # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
+    past_snapshot: ReadTime | None = None
+    in_predicate: bool = False  # True while a role predicate runs.
+    has_secrets: bool | None = None  # The cache of `identities`.
 
     def __post_init__(self) -> None:
         self.schema = self.view.schema
+        self.caller = self.context
+        self.exact_stats = self.context.role in SERVER_ROLES
+
+    def context_for(self, author: Context | None) -> Context:
+        """Return the context in which to use a value that `author` created.
+
+        This is the nearest common ancestor of `author` and the current context. A value that is
+        passed to a function therefore keeps its author's privileges, and a value that a function
+        returns loses the function's role. A cap on the author always applies.
+        """
+        shared = self.context
+        if author is None or author is shared:
+            return shared
+        self.charge((shared.depth + author.depth) >> 3)
+        other = author
+        while shared is not other:
+            if shared.depth < other.depth:
+                shared, other = other, shared
+            assert shared.parent is not None, "all contexts of a query have the same root"
+            shared = shared.parent
+        return shared.with_cap() if author.capped else shared
+
+    def run_as(self, context: Context, function: Callable[..., T], *args: Any) -> T:
+        """Call `function` with `context` as the current context."""
+        saved, self.context = self.context, context
+        try:
+            return function(*args)
+        finally:
+            self.context = saved
+
+    def on_admin_data(self) -> None:
+        """Record that the query's cost may depend on documents that only admins can read."""
+        self.exact_stats = self.caller.role == "admin"
 
     @property
     def explicit_at(self) -> int | None:
@@ -399,13 +500,17 @@ class Runtime(msgspec.Struct, eq=False):
             raise QueryError(
                 "stack_overflow", f"number of stack frames exceeded limit of {FRAMES_MAX}"
             )
+        context = self.context
         try:
+            if function.author is not context:
+                self.context = self.context_for(function.author)
             if code.variadic:
                 fixed = code.parameters
                 args = [*args[:fixed], list(args[fixed:])]
             return code.body(self, [*function.captured, *args, *code.lets])
         finally:
             self.depth -= 1
+            self.context = context
 
     def user_collection(self, coll_id: int) -> CollectionDefinition | None:
         return self.schema.collections.get(coll_id)

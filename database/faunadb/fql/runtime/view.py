@@ -81,6 +81,11 @@ class View(Protocol):
         ...
 
     @property
+    def bytes_written(self) -> int:
+        """The size of the buffered writes, including index entries."""
+        ...
+
+    @property
     def schema(self) -> Schema: ...
 
     @property

@@ -27,6 +27,7 @@ from faunadb.fql.fsl.files import (
 )
 from faunadb.fql.fsl.nodes import Collection
 from faunadb.fql.migrations.errors import MigrationError
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Doc, Runtime
@@ -42,6 +43,12 @@ def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> No
     """
     desired = parse_files(files)
     changes = list(diff_definitions(live_definitions(rt), desired.definitions))
+    if rt.caller.role != "admin":  # Its files omit the definitions that it cannot read.
+        changes = [
+            change
+            for change in changes
+            if change.after is not None or change.key[0] not in ADMIN_ONLY_COLLECTIONS
+        ]
     _apply(
         rt, changes, desired, files, partial(_located, desired) if locate_errors else nullcontext
     )

@@ -3,6 +3,8 @@
 A push is one transaction. A validation does the same work, but its writes are discarded. A staged
 push stores the files separately and starts the index builds (see `staging`). A push that is not
 staged abandons any staged schema.
+
+Only admins see roles and access providers. For other callers they are omitted from files and diffs.
 """
 
 from collections.abc import Sequence
@@ -21,6 +23,7 @@ from faunadb.fql.fsl.files import (
     current_files,
     diff_definitions,
     parse_files,
+    without_access_rules,
 )
 from faunadb.fql.migrations import planner
 from faunadb.fql.migrations.steps import StepSummary
@@ -62,6 +65,7 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
       snippet.
     - keys: return the JWKS URI of the access provider for the issuer `name`, in the database whose
       number is `kind`. Only members send this request, with root privileges.
+    - cluster: succeed only if the caller may list the members of the cluster.
 
     `diff` selects the diff format: "", semantic, summary or textual. `version` is the schema
     version that the client expects, in microseconds, or None to skip that check. `staged` selects
@@ -107,13 +111,18 @@ def handle_schema_request(
         if context.role == "server-readonly":
             raise Forbidden("Access denied")
         return SchemaResponse(200, environment(view.schema))
+    if request.action == "cluster":
+        if view.ancestors:
+            raise Forbidden("Access denied")
+        return SchemaResponse(200, {})
     if request.action == "keys":
         return _handle_jwks_lookup(view, request)
     if request.version is not None and request.version != view.schema.version:
         return SchemaResponse(409, {"message": STALE_VERSION_MESSAGE})
     # Definitions are written with admin privileges. That is safe for a validation by a role that
     # may only read, because its writes are discarded.
-    rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, steps_left=steps)
+    rt = Runtime(view, context, compiler, steps_left=steps)
+    rt.context = context.child(role="admin")
     staged = staged_schema(rt)
     if request.action in ("commit", "abandon"):
         (commit if request.action == "commit" else abandon)(rt, staged)
@@ -122,6 +131,7 @@ def handle_schema_request(
         details = {"stale": staged is not None and is_stale(rt, staged)} if request.details else {}
         return SchemaResponse(200, _status(rt, staged, request.diff) | details)
     files = current_files(rt) if staged is None or not request.staged else staged.files
+    files = _visible(rt, files)
     if request.action == "files":
         return SchemaResponse(200, {"files": [{"filename": name} for name in sorted(files)]})
     if request.action == "file":
@@ -131,6 +141,10 @@ def handle_schema_request(
     if request.kind:
         return _handle_item(rt, request, files, staged)
     return _handle_push(rt, request, files, staged)
+
+
+def _visible(rt: Runtime, files: Files) -> Files:
+    return files if rt.caller.role == "admin" else without_access_rules(files)
 
 
 def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
@@ -225,6 +239,7 @@ def _diff_files(
     renamed: tuple[DefinitionKey, DefinitionKey] | None = None,
 ) -> str:
     """Return the diff of two sets of files. `renamed` holds a renamed item's old and new key."""
+    before, after = _visible(rt, before), _visible(rt, after)
     old, new = parse_files(before), parse_files(after)
     rt.charge(len(new.definitions) + len(old.definitions))
     if style == "textual":

@@ -97,7 +97,7 @@ def create_data(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
 @method("Collection#", "byId", "(id: ID) => Ref<$doc>", effect=READ)
 def by_id(rt: Runtime, this: Collection, doc_id: int) -> Doc:
     """Return a reference to the document with this ID, which may not exist."""
-    return Doc(this.id, doc_id, rt.explicit_at)
+    return Doc(this.id, doc_id, rt.explicit_at, author=rt.context)
 
 
 @method("Collection#", "all", "() => Set<$doc>", "(range: { *: Any }) => Set<$doc>", effect=READ)
@@ -128,4 +128,6 @@ def definition(rt: Runtime, this: Collection) -> Any:
     found = rt.schema.collections.get(this.id)
     if found is None:
         return None
-    return Doc(SystemCollection.COLLECTION, found.id, rt.explicit_at, name=found.name)
+    return Doc(
+        SystemCollection.COLLECTION, found.id, rt.explicit_at, name=found.name, author=rt.context
+    )

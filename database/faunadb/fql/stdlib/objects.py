@@ -12,12 +12,18 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.runtime.display import checked_string, debug, display, type_name
-from faunadb.fql.runtime.documents import SYSTEM_BY_NAME, as_object, missing_document_error, read
+from faunadb.fql.runtime.documents import (
+    SYSTEM_BY_NAME,
+    as_object,
+    missing_document_error,
+    read_whole,
+)
 from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id, getter, method
 from faunadb.fql.runtime.state import (
     OBSERVATION,
     READ,
+    SERVER_ROLES,
     Collection,
     Doc,
     Id,
@@ -36,7 +42,7 @@ def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
         return value
     if type(value) in (Module, Collection):
         raise invalid_argument(name, "expected either an object or a document")
-    document = read(rt, value)
+    document = read_whole(rt, value)
     if document is None:
         text = missing_document_error(rt, value, "").message
         raise invalid_argument(name, text[:1].lower() + text[1:])
@@ -191,9 +197,9 @@ def debug_string(rt: Runtime, this: Any) -> str:
 def function_definition(rt: Runtime, this: Any) -> Any:
     """Return the definition document of a user-defined function, or null for other functions."""
     definition = getattr(this, "definition", None)
-    return (
-        None if definition is None else Doc(2, definition.id, rt.explicit_at, name=definition.name)
-    )
+    if definition is None:
+        return None
+    return Doc(2, definition.id, rt.explicit_at, name=definition.name, author=rt.context)
 
 
 # ---------------------------------------------------------------- global functions
@@ -202,7 +208,10 @@ def function_definition(rt: Runtime, this: Any) -> Any:
 @method("", "abort", "(return: Any) => Never")
 def abort(rt: Runtime, this: Any, value: Any) -> Any:
     """Stop the query, discard its writes and return the given value in an `abort` error."""
-    raise QueryError("abort", "Query aborted.", abort=materialize(rt, value))
+    if rt.in_predicate:
+        value = None  # The error only denies access, and reading a document would recurse.
+    # Like a function's result, the value is read with the privileges of the query's caller.
+    raise QueryError("abort", "Query aborted.", abort=rt.run_as(rt.caller, materialize, rt, value))
 
 
 @method("", "dbg", "(value: A) => A")
@@ -226,6 +235,8 @@ LOG_LINES_MAX = 10_000
 def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
     """Add an entry to the query log. The compiled call fills in its location afterwards."""
     rt.charge(4)
+    if rt.context.function_role and rt.caller.role not in SERVER_ROLES:
+        return
     if len(rt.log) >= LOG_LINES_MAX:
         raise OverBudget
     rt.log.append(LogLine(text, (0, 0), long))

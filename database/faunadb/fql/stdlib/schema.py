@@ -12,6 +12,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.auth.credentials import password_matches
 from faunadb.fql.catalog import system_collections
+from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.sets import ArraySet, WhereSet, iterate
@@ -21,7 +22,7 @@ from faunadb.fql.runtime.documents import (
     DELETED_COLLECTION,
     SYSTEM_BY_NAME,
     find_definition,
-    lookup,
+    missing_cause,
     read,
     read_existing,
 )
@@ -53,15 +54,16 @@ def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
     The name is resolved once. The reference follows a later rename, and a reference to a missing
     definition stays missing.
     """
-    doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.explicit_at, name=replace_surrogates(name))
-    if lookup(rt, doc) is None:
+    name = replace_surrogates(name)
+    doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.explicit_at, name=name, author=rt.context)
+    if read(rt, doc) is None and missing_cause(rt, doc) == "not found":
         doc.id = -1
     return doc
 
 
 def _by_id(rt: Runtime, this: Module, doc_id: int) -> Doc:
     """Return a reference to the document with this ID, which may not exist."""
-    return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.explicit_at)
+    return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.explicit_at, author=rt.context)
 
 
 def _all(rt: Runtime, this: Module, *bounds: Any) -> SetValue:
@@ -125,7 +127,7 @@ def function(rt: Runtime, this: Module, name: str) -> Any:
     """Return the user-defined function with the given name or alias."""
     for definition in rt.schema.functions.values():
         if name in (definition.name, definition.alias):
-            return UserFunction(definition, name)
+            return UserFunction(definition, name, rt.context)
     error = invalid_argument("function", f"No such user function `{name}`.")
     if find_definition(rt, SystemCollection.FUNCTION, name) is not None:
         error.hints = ("A function cannot be created and used in the same query.",)
@@ -145,7 +147,7 @@ def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
         for document in rt.view.scan(coll):
             rt.charge(1)
             if ident in (document.data.get("name"), document.data.get("alias")):
-                return Doc(coll, document.id, name=str(document.data["name"]))
+                return Doc(coll, document.id, name=str(document.data["name"]), author=rt.context)
     return None
 
 
@@ -174,19 +176,20 @@ for _name in ("Key#", "Token#"):
 def _secrets_by_document(
     rt: Runtime, secrets: CollectionDefinition, document: Doc
 ) -> Iterator[Doc]:
-    """Yield the tokens or credentials of an identity document, without checking privileges."""
+    """Yield the readable tokens or credentials of an identity document."""
     (index,) = secrets.indexes
     owner = Ref(document.coll, document.id)
     for entry in rt.view.scan_index(index, secrets.id, [owner], at=rt.at):
         rt.charge(READ_STEPS)
-        yield Doc(secrets.id, entry.id, rt.explicit_at)
+        doc = Doc(secrets.id, entry.id, rt.explicit_at)
+        if read(rt, doc) is not None:
+            yield doc
 
 
 @method("Token", "byDocument", "(document: Doc) => Set<Token>", effect=READ)
 def tokens_by_document(rt: Runtime, this: Module, document: Doc) -> SetValue:
     """Return the set of tokens that belong to an identity document."""
-    found = _secrets_by_document(rt, TOKENS, document)
-    return ArraySet([doc for doc in found if read(rt, doc) is not None])
+    return ArraySet(list(_secrets_by_document(rt, TOKENS, document)))
 
 
 @method("Credential", "byDocument", "(document: Doc) => Ref<Credential>", effect=READ)
@@ -201,7 +204,8 @@ def verify(rt: Runtime, this: Doc, secret: str) -> bool:
     """Return whether `secret` matches the credential's password."""
     document = read_existing(rt, this, "verify")
     rt.charge(system_collections.PASSWORD_STEPS)
-    return password_matches(secret, document.data.get("password_hash"))
+    matches = password_matches(secret, document.data.get("password_hash"))
+    return matches and identity_exists(rt, document.data["document"])
 
 
 @method(
@@ -224,7 +228,7 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
 def identity(rt: Runtime, this: Module) -> Any:
     """Return the identity document of the caller's token, or null if there is none."""
     found = rt.context.identity
-    return None if found is None else Doc(found.coll, found.id)
+    return None if found is None else Doc(found.coll, found.id, author=rt.context)
 
 
 @method("Query", "token", "() => Any")

@@ -12,7 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.cursors import decode_cursor, encode_cursor
+from faunadb.fql.executor.cursor_authors import without_unreadable
+from faunadb.fql.executor.cursors import DecodedCursor, decode_cursor, encode_cursor
 from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.sets import (
     SETS,
@@ -70,16 +71,23 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
         cursor = cursor.text
     if type(cursor) is not str:
         raise expected_argument("cursor", "String", type_name(cursor))
-    source, position, cursor_size, snapshot = decode_cursor(rt, cursor)
+    decoded = decode_cursor(rt, cursor)
+    result = rt.run_as(decoded.context, _resume, rt, decoded, requested_size or decoded.size)
+    if rt.context.function_role in ("", decoded.context.function_role):
+        return result
+    return rt.run_as(decoded.context, without_unreadable, rt, result)
+
+
+def _resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
+    source, snapshot = cursor.source, cursor.snapshot
     _check_index_privileges(rt, source)
-    size = cursor_size if requested_size is None else requested_size
     saved = rt.at, rt.base_at
     if snapshot is not None and snapshot != rt.view.snapshot_ts:
         rt.at = rt.base_at = snapshot
     elif snapshot is not None and rt.writes:  # This query created the cursor before it wrote.
         source = freeze_order_at(rt, source, snapshot - 1)
     try:
-        return page_object(rt, source, size, position)
+        return page_object(rt, source, size, cursor.position)
     finally:
         rt.at, rt.base_at = saved
 

@@ -19,12 +19,12 @@ from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, with_inherited_settings
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP, run
+from faunadb.fql.evaluate import run
 from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
-from faunadb.fql.runtime.state import Context
+from faunadb.fql.runtime.state import SERVER_ROLES, Context
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from faunadb.fql.runtime.view import View
 from faunadb.fql.schema_api.endpoints import (
@@ -53,7 +53,6 @@ from faunadb.store.transaction import QueryView, SchemaOf
 
 CONTEXTS_CACHED_MAX = 64
 _json = msgspec.json.Encoder().encode
-_ROLES_THAT_SEE_FUNCTION_BODIES = frozenset({"admin", "server", "server-readonly"})
 
 
 class EvaluationParams(msgspec.Struct, frozen=True):
@@ -262,9 +261,9 @@ class QueryEngine:
     ) -> QueryResponse:
         """Handle a schema API request. The response's `stats` report whether the schema changed.
 
-        On the event loop, every action except "keys" raises `OverBudget` so that a worker runs it.
+        On the event loop, an action that may be slow raises `OverBudget`, so a worker runs it.
         """
-        if budget.steps_max <= STEPS_ON_LOOP and request.action != "keys":
+        if budget.steps_max <= STEPS_ON_LOOP and request.action not in ("keys", "cluster"):
             raise OverBudget
         version = view.schema.version
         try:
@@ -286,7 +285,7 @@ class QueryEngine:
         The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
         """
         text, schema = prepared.text, view.schema
-        sees_functions = context.role in _ROLES_THAT_SEE_FUNCTION_BODIES
+        sees_functions = context.role in SERVER_ROLES
         try:
             outcome = run(
                 prepared.program,
@@ -299,16 +298,19 @@ class QueryEngine:
             data = encode_result(outcome.result, prepared.format)
         except QueryError as error:
             summary_text = summarize_error(error, text, schema, include_stored=sees_functions)
-            compute_ops = 1 + budget.spent // STEPS_PER_COMPUTE_OP
-            stats = Stats(compute_ops, error.read_ops, 0, storage_bytes_read=view.bytes_read)
+            cost, stats = error.stats, None
+            if cost is not None:
+                stats = Stats(
+                    cost.compute_ops, cost.read_ops, 0, storage_bytes_read=cost.bytes_read
+                )
             return error_response(error, summary_text, prepared.format, schema.version, stats)
         summary_text = summarize_log(outcome.log, text, schema, include_stored=sees_functions)
         stats = Stats(
             outcome.stats.compute_ops,
             outcome.stats.read_ops,
             outcome.stats.write_ops,
-            storage_bytes_read=view.bytes_read,
-            storage_bytes_write=view.bytes_written,
+            storage_bytes_read=outcome.stats.bytes_read,
+            storage_bytes_write=outcome.stats.bytes_written,
         )
         response = QueryResponse(200, data, summary_text, 0, schema.version, _json(stats))
         checked = prepared.checked

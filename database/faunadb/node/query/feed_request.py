@@ -25,9 +25,10 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
 
 class OpenedStream(msgspec.Struct, frozen=True):
     """The key range that a stream must subscribe to, and its (timestamp, ordinal) start
-    position.
+    position. With `by_id`, the stream's positions are those of `changes.ordered_by_id`.
     """
 
     start: bytes
     end: bytes
     position: tuple[int, int]
+    by_id: bool = False

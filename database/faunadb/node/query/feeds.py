@@ -8,6 +8,10 @@ subscription received.
 A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
 points after the last change processed, even if that change failed.
 
+An event from before its source was issued shows past versions, so it requires `history_read`. For
+a caller that cannot read every document, `stats`, `has_next` and the cursors depend only on its own
+events.
+
 Note: a page can contain no events and still advance the cursor, because changes that the source
 filters out also take time to process.
 """
@@ -23,12 +27,12 @@ from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.executor.cursors import decode_event_source
 from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import IndexSet, SingleSet
-from faunadb.fql.runtime.authorization import may_list
+from faunadb.fql.runtime.authorization import may_list, may_list_history
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import collection_name
 from faunadb.fql.runtime.errors import permission_denied
-from faunadb.fql.runtime.state import READ, Context, Doc, Runtime
+from faunadb.fql.runtime.state import READ, SERVER_ROLES, Context, Doc, ReadTime, Runtime
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_transaction_time
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Schema
@@ -43,6 +47,7 @@ from faunadb.store.changes import (
     changes_since,
     collection_key_range,
     document_key_range,
+    ordered_by_id,
     terms_key_range,
 )
 from faunadb.store.horizon import collection_horizon
@@ -80,6 +85,7 @@ class _ResolvedSource(msgspec.Struct, frozen=True):
     parts: SourceParts
     key_range: KeyRange
     position: EventPosition
+    issued_us: int
     index: IndexDefinition | None
     head: bytes  # key prefix of the matching index entries; empty without an index
 
@@ -97,8 +103,9 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
             raise OverBudget("stack") from None
         raise InvalidRequest("The event source is nested too deeply.") from None
     if not request.page_size:
-        key_range = source.key_range
-        return msgspec.msgpack.encode(OpenedStream(key_range.start, key_range.end, source.position))
+        key_range, by_id = source.key_range, feed.context.role not in SERVER_ROLES
+        opened = OpenedStream(key_range.start, key_range.end, source.position, by_id)
+        return msgspec.msgpack.encode(opened)
     page = _Page(request, feed, source)
     page.fill()
     return page.encoded()
@@ -115,12 +122,14 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         steps_left=feed.budget.steps_max,
     )
     try:
-        source, start = decode_event_source(rt, request.token)
+        source, start, issued_us = decode_event_source(rt, request.token)
     except QueryError:
         dot = "" if request.stream else "."
         raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
     position = created if request.start is None else EventPosition(*request.start)
+    if position.ordinal == 0 and feed.context.role not in SERVER_ROLES:
+        position = EventPosition(position.ts, ORDINAL_MAX)  # `start_ts` skips that transaction.
     if request.stream and position.ts < created.ts:
         raise InvalidRequest(
             "Invalid stream start time: Stream start time can not be before the stream create time."
@@ -132,8 +141,15 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     is_opening = not (request.stream and request.page_size)
     if is_opening and not may_list(rt, parts.coll):
         raise InvalidRequest(f"Error evaluating provided {noun}, {_permission_message(rt, parts)}")
+    if is_opening and position.ts < issued_us and not may_list_history(rt, parts.coll):
+        raise InvalidRequest(
+            f"Error evaluating provided {noun}, starting before its creation at "
+            f"{_format_micros(issued_us)} requires the `history_read` privilege on collection "
+            f"{collection_name(rt, parts.coll)}. Resume with the original event source, or grant "
+            "the privilege."
+        )
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
-    return _resolve_source(rt, parts, position)
+    return _resolve_source(rt, parts, position, issued_us)
 
 
 def _permission_message(rt: Runtime, parts: SourceParts) -> str:
@@ -143,7 +159,9 @@ def _permission_message(rt: Runtime, parts: SourceParts) -> str:
     return permission_denied(collection_name(rt, parts.coll)).message
 
 
-def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) -> _ResolvedSource:
+def _resolve_source(
+    rt: Runtime, parts: SourceParts, position: EventPosition, issued_us: int
+) -> _ResolvedSource:
     """Determine the key range of the source's base set."""
     scope, base = rt.schema.scope, parts.base
     match base:
@@ -152,12 +170,14 @@ def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) ->
             assert index is not None, "decoding the token verified that the index exists"
             terms = [resolved(term, Time.from_micros(rt.view.snapshot_ts)) for term in base.terms]
             head = keys.terms_prefix(scope, index.id, terms)
-            return _ResolvedSource(parts, terms_key_range(head), position, index, head)
+            return _ResolvedSource(parts, terms_key_range(head), position, issued_us, index, head)
         case SingleSet(value=Doc() as doc):
             return _ResolvedSource(
-                parts, document_key_range(scope, doc.coll, doc.id), position, None, b""
+                parts, document_key_range(scope, doc.coll, doc.id), position, issued_us, None, b""
             )
-    return _ResolvedSource(parts, collection_key_range(scope, parts.coll), position, None, b"")
+    return _ResolvedSource(
+        parts, collection_key_range(scope, parts.coll), position, issued_us, None, b""
+    )
 
 
 # ---------------------------------------------------------------- the page
@@ -170,7 +190,8 @@ class _Page:
         self._request, self._feed, self._source = request, feed, source
         self._position = source.position
         self._events: list[bytes] = []
-        self._bytes = self._reads = self._bytes_read = 0
+        self._bytes = self._reads = self._own_reads = self._bytes_read = 0
+        self._sees_all_changes = self._exact_stats = feed.context.role in SERVER_ROLES
         self._has_next = False
         compiler = compiler_of(feed.schema)
         self._compiler = within_budget(compiler, feed.budget)
@@ -198,9 +219,13 @@ class _Page:
                 except QueryError as error:
                     self._add_error(error, change.ts)
                     self._position = change.position
-                    self._has_next = not complete or change is not changes[-1]
-                    if self._has_next:
+                    is_last = complete and change is changes[-1] and self._sees_all_changes
+                    if not is_last:
+                        self._has_next = True
                         return
+        if not self._sees_all_changes and self._has_enough_events():
+            self._has_next = True
+            return
         if self._request.changes is None:
             self._position = max(self._position, EventPosition(self._feed.ts, ORDINAL_MAX))
 
@@ -210,16 +235,17 @@ class _Page:
             b",".join(self._events),
             _encode(encode_position(*self._position)),
             b"true" if self._has_next else b"false",
-            _stats(self._feed.budget.spent, self._reads, self._bytes_read),
+            _stats(self._feed.budget.spent, self._reads, self._bytes_read)
+            if self._exact_stats
+            else _stats(0, self._own_reads, 0),
         )
 
     def _is_full(self) -> bool:
-        return (
-            len(self._events) >= self._request.page_size
-            or self._bytes >= (STREAM_PAGE_BYTES_MAX if self._request.stream else PAGE_BYTES_MAX)
-            or self._feed.is_late()
-            or self._should_yield()
-        )
+        return self._has_enough_events() or self._feed.is_late() or self._should_yield()
+
+    def _has_enough_events(self) -> bool:
+        bytes_max = STREAM_PAGE_BYTES_MAX if self._request.stream else PAGE_BYTES_MAX
+        return len(self._events) >= self._request.page_size or self._bytes >= bytes_max
 
     def _should_yield(self) -> bool:
         """Return whether to end a page that has made progress and used half its step budget.
@@ -241,16 +267,24 @@ class _Page:
         if notified is not None:
             changes = [Change(*change) for change in notified]
             return [change for change in changes if change.position > self._position], True
-        feed = self._feed
+        if self._sees_all_changes:
+            return self._stored_changes(self._position)
+        ts, ordinal = self._position
+        batch, complete = self._stored_changes(
+            self._position if ordinal == ORDINAL_MAX else EventPosition(ts, -1)
+        )
+        changes = [change for change in ordered_by_id(batch) if change.position > self._position]
+        if not changes and not complete:
+            self._position = EventPosition(ts, ORDINAL_MAX)
+        return changes, complete
+
+    def _stored_changes(self, after: EventPosition) -> Changes:
+        feed, key_range = self._feed, self._source.key_range
         if feed.cached_changes is not None:
-            cached = feed.cached_changes(
-                self._source.key_range, self._position, feed.ts, self._spend
-            )
+            cached = feed.cached_changes(key_range, after, feed.ts, self._spend)
             if cached is not None:
                 return cached
-        return changes_since(
-            feed.reader, self._source.key_range, self._position, feed.ts, self._spend
-        )
+        return changes_since(feed.reader, key_range, after, feed.ts, self._spend)
 
     def _process_change(self, change: Change) -> None:
         """Add the event for a change, if it produces one. Raises `QueryError` and `OverBudget`."""
@@ -258,6 +292,8 @@ class _Page:
         feed, before_spent = self._feed, self._feed.budget.spent
         views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
         before, after = map(self._runtime, views)
+        if change.ts <= self._source.issued_us:
+            before.past_snapshot = after.past_snapshot = ReadTime(change.ts, feed.context)
         try:
             event = compute_event(
                 self._source.parts, change.doc_id, before, after, self._in_base_set
@@ -272,13 +308,16 @@ class _Page:
         finally:
             steps = feed.budget.steps_max - before_spent
             self._spend(2 * steps - before.steps_left - after.steps_left)
+            self._exact_stats &= before.exact_stats and after.exact_stats
         reads, bytes_read = before.reads + after.reads, sum(view.bytes_read for view in views)
         self._reads += reads
         self._bytes_read += bytes_read
         self._position = change.position
         if event is not None and data is not None:
-            steps = feed.budget.spent - before_spent
-            self._add(event, data, _stats(steps, reads, bytes_read))
+            steps, own_reads = feed.budget.spent - before_spent, before.own_reads + after.own_reads
+            self._own_reads += own_reads
+            cost = (steps, reads, bytes_read) if self._exact_stats else (0, own_reads, 0)
+            self._add(event, data, _stats(*cost))
 
     def _add(self, event: SetEvent, data: bytes, stats: bytes) -> None:
         encoded = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (

@@ -4,6 +4,7 @@ import json
 
 import httpx
 
+from faunadb.model.codec import QueryResponse
 from support.http_server import ServerThread
 
 AUTH = {"authorization": "Bearer secret"}
@@ -44,3 +45,18 @@ def test_member_that_has_not_joined_returns_503(server: ServerThread) -> None:
 def test_only_get_is_served(server: ServerThread) -> None:
     """The membership cannot be changed through the client port."""
     assert 405 == httpx.post(f"{server.url}/cluster/1", headers=AUTH).status_code
+
+
+def test_caller_that_may_not_list_members_gets_only_counts_and_time(server: ServerThread) -> None:
+    server.database.outcome = QueryResponse(403, b'{"message":"Access denied"}', "", 0, 0)
+    response = httpx.get(
+        f"{server.url}/cluster/1", headers={"authorization": "Bearer secret:client"}
+    )
+
+    assert {
+        "cluster_id": "",
+        "voters": 1,
+        "learners": 0,
+        "members": [],
+        "time_us": 7,
+    } == json.loads(response.content)

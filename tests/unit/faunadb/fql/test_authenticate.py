@@ -157,13 +157,13 @@ def test_non_admin_keys_reject_scopes(database: MemoryDatabase, number: int, sco
 
 @pytest.mark.parametrize(
     ("number", "expected"),
-    [(1, ("alias", "person")), (2, ("alias",)), (3, ()), (4, None)],
+    [(1, ("alias", "person")), (2, ("alias",)), (3, None), (4, None)],
 )
 @pytest.mark.parametrize("scope", ["", "admin", "@role/seller"])
 def test_token_grants_the_roles_of_its_document(
     database: MemoryDatabase, number: int, expected: tuple[str, ...] | None, scope: str
 ) -> None:
-    """A scope grants nothing extra, and a missing document has no roles."""
+    """A scope grants nothing extra, and the token of a missing document is rejected."""
     assert (401 if expected is None else ("", expected)) == granted_roles(
         database, token(number), scope
     )

@@ -1,0 +1,46 @@
+"""Mutations that let a caller read or do what its roles forbid."""
+
+from mutation.model import Mutation
+
+CASES = "tests/unit/faunadb/fql/test_authorization.py"
+RANDOM = (
+    "tests/unit/faunadb/fql/test_non_interference.py::test_hidden_documents_do_not_affect_responses"
+)
+
+MUTATIONS = (
+    Mutation(
+        name="read predicate judges the current version instead of the one that is read",
+        file="fql/runtime/authorization.py",
+        old="    allowed = _grant_allows(rt, grant, (version,))\n",
+        new="    allowed = _grant_allows(rt, grant, (doc,))\n",
+        test=f"{CASES}::test_past_version_needs_history_read_and_its_own_predicate",
+    ),
+    Mutation(
+        name="statistics include unreadable documents",
+        file="fql/evaluate.py",
+        old="    if not rt.exact_stats:\n",
+        new="    if False:\n",
+        test=f"{RANDOM}[0]",
+    ),
+    Mutation(
+        name="caller's lambda runs with the role of a function",
+        file="fql/runtime/state.py",
+        old="                self.context = self.context_for(function.author)\n",
+        new="                pass\n",
+        test=f"{CASES}::test_callback_cannot_write_with_the_role_of_a_function",
+    ),
+    Mutation(
+        name="function that a server key wrote acts as an admin",
+        file="fql/runtime/calls.py",
+        old='context if definition.written_by == "admin" else context.with_cap()',
+        new="context",
+        test=f"{CASES}::test_function_that_a_server_key_wrote_cannot_act_as_admin",
+    ),
+    Mutation(
+        name="new document inherits the tokens of an expired one",
+        file="fql/documents/writes.py",
+        old="        delete_secrets(rt, Ref(coll, doc_id), is_new=True)\n",
+        new="",
+        test=f"{CASES}::test_token_and_password_end_with_their_document",
+    ),
+)

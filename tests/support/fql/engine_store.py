@@ -1,0 +1,115 @@
+"""The query engine on the production store, for tests that compare complete responses."""
+
+import json
+from typing import Any
+
+from faunadb.errors import InvalidRequest
+from faunadb.fql.auth.credentials import decode_secret
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.fql.wire.tagged import fill_transaction_time
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.feed_request import FeedRequest
+from faunadb.node.query.request import Caller, Query
+from faunadb.store.transaction import QueryView
+from support.fql.real_store import fake_random_bytes
+from support.fql.specification import KEY, STEPS_MAX
+from support.store import LEADER_TERM, StoreHarness
+
+SECOND_US = 1_000_000
+
+
+def _reraise(error: Exception) -> None:
+    raise error
+
+
+class EngineStore:
+    """One member without Raft. Each request advances its clock by exactly one second.
+
+    `who` is a scope of the root secret, such as "server" or "@role/R", or the secret of a key or
+    token.
+    """
+
+    def __init__(self) -> None:
+        self.world = StoreHarness()
+        self.now_us = self.world.now_us
+        self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise)
+
+    def query(
+        self,
+        text: str,
+        who: str = "admin",
+        *,
+        commit: bool = True,
+        form: str = "simple",
+        **arguments: Any,
+    ) -> dict[str, Any]:
+        """Return the status, data or error, summary and statistics of a query."""
+        body = json.dumps({"query": text, "arguments": arguments}).encode()
+        return self._execute(Query(body, form, _caller(who), hints=True), commit=commit)
+
+    def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:
+        """Return the data of a query that succeeds."""
+        response = self.query(text, who, **arguments)
+        assert response["status"] == 200, response
+        return response["data"]
+
+    def error(self, text: str, who: str = "admin", **arguments: Any) -> str:
+        """Return the error code of a query that fails."""
+        response = self.query(text, who, **arguments)
+        assert response["status"] != 200, response
+        return str(response["data"]["code"])
+
+    def schema(self, request: SchemaRequest, who: str = "admin") -> dict[str, Any]:
+        return self._execute(Query(b"", caller=_caller(who), schema=request), commit=request.writes)
+
+    def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
+        """Return a page of events, or the message of an invalid request under "invalid"."""
+        self.now_us += SECOND_US
+        params = EvaluationParams(self.now_us, _budget(), lambda: False, self.world.ids.generate)
+        query = Query(b"", caller=_caller(who), feed=request)
+        with self.world.kv.read() as reader:
+            try:
+                response = self.engine.feed(query, self._schemas(reader), reader, params)
+            except InvalidRequest as error:
+                return {"invalid": str(error)}
+        page: dict[str, Any] = json.loads(response.data)
+        return page
+
+    def _schemas(self, reader: Any) -> Any:
+        return lambda number: self.world.schemas.at(reader, number, self.now_us)
+
+    def _execute(self, query: Query, *, commit: bool) -> dict[str, Any]:
+        self.now_us += SECOND_US
+        with self.world.kv.read() as reader:
+            ids = self.world.ids.generate
+            root = self.engine.view(reader, self._schemas(reader), self.now_us, ids)
+            response, view = self.engine.execute(query, root, _budget())
+            if commit and response.http_status == 200:
+                self._commit(view)
+        return _decoded(response, self.now_us)
+
+    def _commit(self, view: QueryView) -> None:
+        effects = view.effects(self.world.overlay.last, LEADER_TERM)
+        if not effects.read_only:
+            self.world.now_us = self.now_us - 1
+            self.world.commit(effects)
+
+
+def _budget() -> Budget:
+    return Budget(STEPS_MAX, deep=True)
+
+
+def _caller(who: str) -> Caller:
+    claim = decode_secret(who)
+    return Caller(who) if claim is None else Caller("", claim=claim)
+
+
+def _decoded(response: QueryResponse, ts: int) -> dict[str, Any]:
+    return {
+        "status": response.http_status,
+        "data": json.loads(fill_transaction_time(response.data, ts)),
+        "summary": response.summary,
+        "stats": json.loads(response.stats),
+    }

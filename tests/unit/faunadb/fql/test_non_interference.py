@@ -1,0 +1,280 @@
+"""Non-interference: documents that a role cannot read have no effect on its responses.
+
+Each seed draws a role and builds two databases that differ only in versions which that role cannot
+read. Random queries and event feeds must then get identical responses from both, including errors,
+summaries, statistics and cursors. See safety rules 31 and 32 in `docs/internals/safety.md`.
+
+The generator avoids the channels that `docs/explanation/authorization.md` lists as remaining, such
+as unique constraints and functions that return hidden data by design.
+"""
+
+import random
+from typing import Any
+
+import pytest
+
+from faunadb.fql.wire.event_cursors import decode_position
+from faunadb.node.query.feed_request import FeedRequest
+from support.fql.engine_store import SECOND_US, EngineStore
+
+COLLECTIONS = ("A", "B")
+IDS = range(1, 9)
+QUERIES = 120
+FEEDS = 8
+# Each predicate accepts exactly the public versions, but they differ on a missing document.
+PREDICATES = (
+    "d => d.public",
+    "d => d?.public != false",
+    "d => d.owner == U(1)",
+    "d => d.shown",
+    "d => isPublic(d)",
+    "d => d.public || abort(d)",
+)
+SCHEMA = """
+  ["A", "B"].forEach(name => Collection.create({ name: name, history_days: 1,
+    computed_fields: { shown: { body: "d => d.public" }, peers: { body: "d => A.byN(d.n)" } },
+    indexes: {
+      byN: { terms: [{ field: "n" }] },
+      sorted: { values: [{ field: "n" }, { field: "text" }] },
+      byGroup: { terms: [{ field: "group" }], values: [{ field: "n", order: "desc" }] } } }))
+  Collection.create({ name: "U" })
+"""
+# No function returns hidden data unless its caller makes it.
+FUNCTIONS = {
+    "more": "c => Set.paginate(c)",
+    "moreText": "c => Set.paginate(c).data.map(d => if (d isa Doc) d?.text else d)",
+    "invoke": "(f, x) => f(x)",
+    "lower": "x => x.toLowerCase()",
+    "collect": "s => s.toArray()",
+    "greet": 'x => "Hello #{x}"',
+    "merge": "x => Object.assign({ a: 1 }, x)",
+    "refuse": "x => abort({ invalid: x })",
+    "peek": "n => { FQL.log(A.byN(n).map(.text).toArray())\n B.all().forEach(dbg)\n true }",
+    "lazy": "() => B.all().map(d => d.text)",
+    "reader": "() => id => A.byId(id)?.text",
+}
+
+
+class Scenario:
+    """A role and two databases that it must not be able to tell apart."""
+
+    def __init__(self, seed: int) -> None:
+        self.rng = rng = random.Random(seed)
+        self.stores = EngineStore(), EngineStore()
+        self.who = rng.choice(("@role/r", "@role/r", "@doc/U/1", "@doc/U/1", "client", "server"))
+        choices = (False, True, *PREDICATES)
+        self.read = {name: rng.choice(choices) for name in COLLECTIONS}
+        self.history = {name: rng.choice((False, self.read[name])) for name in COLLECTIONS}
+        if self.who in ("client", "server"):
+            self.read = self.history = dict.fromkeys(COLLECTIONS, self.who == "server")
+        self.times: list[int] = []
+        self._define()
+        self._write_secrets()
+        for _ in range(2):
+            self.write(past=True)
+        self.write(everything=True)
+
+    def both(self, text: str, **arguments: Any) -> None:
+        for store in self.stores:
+            store.data(text, **arguments)
+
+    def _define(self) -> None:
+        self.both(SCHEMA)
+        self.both('Function.create({ name: "isPublic", body: "d => d.public" })')
+        role = self.rng.choice(("server", "admin"))
+        functions = [{"name": name, "body": body, "role": role} for name, body in FUNCTIONS.items()]
+        self.both("functions.forEach(Function.create)", functions=functions)
+        privileges: list[Any] = [{"resource": f, "actions": {"call": True}} for f in FUNCTIONS]
+        for name in COLLECTIONS:
+            actions = {"read": self.read[name], "history_read": self.history[name]}
+            writes = dict.fromkeys(("create", "write", "delete"), self.rng.random() < 0.7)
+            privileges.append({"resource": name, "actions": actions | writes})
+        self.both(
+            'Role.create({ name: "r", membership: { resource: "U" }, privileges: privileges })\n'
+            "U.create({ id: 1 })\nU.create({ id: 2 })",
+            privileges=privileges,
+        )
+
+    def _write_secrets(self) -> None:
+        """Give only the first database a key, a role, a child database, a token and a password."""
+        text = 'Key.create({ id: 1, role: "server" })\nRole.create({ name: "x" })\n'
+        text += 'Database.create({ name: "x" })\n'
+        if self.who != "server":
+            text += "Token.create({ id: 1, document: U(2) })\n"
+            text += "Credential.create({ id: 1, document: U(2) })"
+        self.stores[0].data(text)
+        self.stores[1].data('Role.create({ name: "y" })')
+
+    def write(self, *, past: bool = False, everything: bool = False) -> None:
+        """Run one transaction on each database. It overwrites `everything`, or some documents.
+
+        Documents 1 to 4 never change their visibility. Only they are in the group "fixed".
+        """
+        rng = self.rng
+        scripts: tuple[list[str], list[str]] = (["null"], ["null"])
+        for name in COLLECTIONS:
+            grant = self.history[name] if past else self.read[name]
+            for doc_id in IDS:
+                if not everything and rng.random() < 0.4:
+                    continue
+                public = doc_id % 2 == 0 if doc_id <= 4 else rng.random() < 0.5
+                shared = self._version(name, doc_id, public=public)
+                is_readable = grant is True or (bool(grant) and public)
+                for script in scripts:
+                    own = self._version(name, doc_id, public=public)
+                    script.append(shared if is_readable else own)
+        for store, script in zip(self.stores, scripts, strict=True):
+            store.data("\n".join(script) + "\nnull")
+        self.times.append(self.stores[0].now_us)
+
+    def _version(self, name: str, doc_id: int, *, public: bool) -> str:
+        rng, doc = self.rng, f"{name}({doc_id})"
+        if rng.random() < 0.2:
+            return f"{doc}?.delete()"
+        fields = (
+            f"public: {str(public).lower()}, owner: U({1 if public else 2}), "
+            f'n: {rng.randrange(4)}, text: "{"t" * rng.randrange(1, 400, 7)}", '
+            f'group: "{"fixed" if doc_id <= 4 else "other"}", link: {self._reference()}'
+        )
+        create = f"{name}.create({{ id: {doc_id}, {fields} }})"
+        return f"if ({doc}.exists()) {doc}.replace({{ {fields} }}) else {create}"
+
+    # ------------------------------------------------------------ random queries
+
+    def _reference(self) -> str:
+        return f"{self.rng.choice(COLLECTIONS)}({self.rng.choice(IDS)})"
+
+    def _time(self) -> str:
+        return f'Time.epoch({self.rng.choice(self.times)}, "microseconds")'
+
+    def document(self) -> str:
+        if self.rng.random() < 0.25:
+            return self.rng.choice((
+                "Key(1)", "Token(1)", "Credential(1)", "Credential.byDocument(U(2))", "U(2)",
+                'Role.byName("x")', 'Database.byName("x")', 'Collection.byName("A")',
+            ))  # fmt: skip
+        doc = self._reference()
+        pinned = f"(at ({self._time()}) {{ {doc} }})"
+        return self.rng.choice((doc, doc, doc, f"({doc}?.link)", pinned, f"{self.set(0)}.first()"))
+
+    def set(self, depth: int = 2) -> str:
+        rng, name, n = self.rng, self.rng.choice(COLLECTIONS), self.rng.randrange(4)
+        if depth and rng.random() < 0.7:
+            inner = self.set(depth - 1)
+            return inner + rng.choice((
+                ".reverse()", f".take({n + 1})", f".drop({n})", ".distinct()", ".order()",
+                f".where(d => d isa Doc && d?.n != {n})", f".map(d => {self.document()})",
+                f".map(d => {self._reference()}?.text)", f".concat({self.set(0)})",
+                f".flatMap(d => {self.set(0)})", f".pageSize({n + 1})",
+            ))  # fmt: skip
+        return rng.choice((
+            f"{name}.all()", f"{name}.all()", f"{name}.byN({n})", f"{name}.where(.n > {n})",
+            f"{name}.sorted({{ from: {n} }})", f"{name}.sorted({{ from: {n}, to: {n} }})",
+            f"[0, {self._reference()}].toSet()", f"(at ({self._time()}) {{ {name}.all() }})",
+            rng.choice(("Key.all()", "Token.byDocument(U(2))", "Role.all()", "lazy()")),
+        ))  # fmt: skip
+
+    def _use_of_document(self) -> str:
+        return self.rng.choice((
+            "v", "v!", "v.text", "v?.n", "v?.id", "v?.name", "v?.ts", "v.exists()", "v == null",
+            "v ?? 1", "v { n, peers }", "v?.link?.text", '"#{v}"', "dbg(v)", "log(v)", "abort(v)",
+            "Object.entries(v)", "v.update({ z: 1 })", "v?.delete()", "v?.peers?.count()",
+            'v < Role.byName("none")', "[v, Key(0)].order()", "A.all({ from: v }).count()",
+            "Set.single(v).eventSource()", "greet(v)", "merge(v)", "refuse(v)", "greet([v])",
+            "invoke(x => x?.text, v)", "lower({ toLowerCase: () => v?.text })",
+            "lower({ toLowerCase: v.exists })", "invoke(Object.entries, v)",
+            "[peek(2), v?.text]", "invoke(reader(), 3)",
+        ))  # fmt: skip
+
+    def _use_of_set(self) -> str:
+        cursor = "v.paginate(1).after"
+        return self.rng.choice((
+            "v", "v.toArray()", "v.count()", "v.isEmpty()", "v.last()", "v.paginate(2)",
+            "v.map(d => if (d isa Doc) d?.text else d).toArray()", "abort(v)", "collect(v)",
+            "collect(v).length", "invoke(s => s.count(), v)", "lower({ toLowerCase: v.count })",
+            f"Set.paginate({cursor}!)", f"more({cursor}!)", f"moreText({cursor}!)",
+            f"invoke(Set.paginate, {cursor}!)", "refuse(v)", "[A.create({ n: 1 })?.n, v]",
+        ))  # fmt: skip
+
+    def query(self) -> str:
+        if self.rng.random() < 0.5:
+            value, use = self.document(), self._use_of_document()
+        else:
+            value, use = self.set(), self._use_of_set()
+        if self.rng.random() < 0.25:
+            use = f"at ({self._time()}) {{ {use} }}"
+        return f"let v = {value};\n{use}"
+
+    def event_source(self) -> str:
+        name, n = self.rng.choice(COLLECTIONS), self.rng.randrange(4)
+        source = self.rng.choice((
+            f"{name}.all()", f'{name}.byGroup("fixed")', f"Set.single({self._reference()})",
+        ))  # fmt: skip
+        return source + self.rng.choice((
+            ".eventSource()", ".eventSource()", f".where(.n != {n}).eventSource()",
+            ".map(d => d.link?.text).eventSource()", ".eventsOn(.n)",
+            f".map(d => if (d.n == {n}) abort(d) else peek(1)).eventSource()",
+        ))  # fmt: skip
+
+    # ------------------------------------------------------------ comparison
+
+    def compare_query(self, text: str, **arguments: Any) -> dict[str, Any]:
+        first, second = (s.query(text, self.who, commit=False, **arguments) for s in self.stores)
+        assert first == second, f"{self.who} {self.read} {self.history}\n{text}"
+        return first
+
+    def compare_feed(self, source: str, token: str, start: tuple[int, int] | None) -> None:
+        size = self.rng.choice((1, 2, 16))
+        for _ in range(6):
+            request = FeedRequest(token, size, start)
+            first, second = (store.feed(request, self.who) for store in self.stores)
+            assert first == second, f"{self.who} {self.read} {self.history}\n{source} {start}"
+            if not first.get("has_next"):
+                return
+            start = decode_position(first["cursor"])
+
+
+def compare_responses(seed: int) -> None:
+    scenario = Scenario(seed)
+    rng = scenario.rng
+    sources = [scenario.event_source() for _ in range(FEEDS)]
+    tokens = [scenario.compare_query(source)["data"] for source in sources]
+    responses = [scenario.compare_query(scenario.query()) for _ in range(QUERIES)]
+    assert "invalid_query" not in str(responses), "the generator must produce valid FQL"
+    for _ in range(2):
+        scenario.write()
+    for response in responses:  # Resume the cursors after the documents have changed.
+        if isinstance(response["data"], dict) and response["data"].get("after"):
+            resume = rng.choice(("Set.paginate(c)", "more(c)", "moreText(c)"))
+            scenario.compare_query(resume, c=response["data"]["after"])
+    for source, token in zip(sources, tokens, strict=True):
+        if isinstance(token, str):
+            earlier = (scenario.times[0] - SECOND_US, 0)
+            scenario.compare_feed(source, token, rng.choice((None, None, earlier)))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
+    compare_responses(seed)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", range(8, 500))
+def test_hidden_documents_do_not_affect_responses_for_more_seeds(seed: int) -> None:
+    compare_responses(seed)
+
+
+def test_admin_can_tell_the_databases_apart() -> None:
+    """The comparison is meaningful only if the queries succeed and reach the hidden documents."""
+    scenario = next(s for s in map(Scenario, range(20)) if s.read["A"] in PREDICATES)
+    texts = [scenario.query() for _ in range(QUERIES)]
+    different = sum(
+        first["data"] != second["data"]
+        for first, second in (
+            [store.query(text, commit=False) for store in scenario.stores] for text in texts
+        )
+    )
+    succeeded = sum(scenario.compare_query(text)["status"] == 200 for text in texts)
+
+    assert different > QUERIES // 4
+    assert succeeded > QUERIES // 3
