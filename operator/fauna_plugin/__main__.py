@@ -7,12 +7,14 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import fields
 from typing import Any, NoReturn
 
 import click
 
 from fauna_plugin import lifecycle, manifests, output
 from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.listing import backups
 from fauna_plugin.member_client import (
     CLIENT_PORT,
     QueryClient,
@@ -22,6 +24,7 @@ from fauna_plugin.member_client import (
     transfer_leadership,
 )
 from fauna_plugin.report import report
+from fauna_plugin.stores import StoreOptions, store_options
 from fauna_plugin.waiting import wait_with_progress
 
 FAILED, USAGE, SHORT_OF_SPACE = 1, 2, 3
@@ -87,10 +90,10 @@ def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
         wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
     cluster = kubectl.get(CLUSTER, name)
     try:
-        backups, warning = kubectl.find(BACKUP), ""
+        taken, warning = kubectl.find(BACKUP), ""
     except Refused as refused:  # the user may be allowed to read clusters but not backups
-        backups, warning = [], f"backups are not shown: {refused}"
-    for line in output.cluster_lines(cluster, backups):
+        taken, warning = [], f"backups are not shown: {refused}"
+    for line in output.cluster_lines(cluster, taken):
         click.echo(line)
     if warning:
         click.echo(warning, err=True)
@@ -134,6 +137,16 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
 @commands.command()
 @click.argument("backup_name", metavar="[BACKUP]", default="")
 @click.option(
+    "--from-cluster",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Restore this cluster from a store, by default to the latest recoverable point.",
+)
+@click.option("--from-cluster-id", default="", help="Consider only the cluster with this ID.")
+@click.option("--from-incarnation", default=0, help="Consider only this incarnation.")
+@click.option("--backup-id", default="", help="Start from this backup in the store.")
+@store_options
+@click.option(
     "--survivor",
     default="",
     metavar="MEMBER",
@@ -151,9 +164,12 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
     metavar="CLUSTER",
     help="With --to, copy the spec of this cluster. Default: the cluster that was backed up.",
 )
+@click.option("--size", default="", help="With --to, the size of each volume, such as 20Gi.")
+@click.option("--replicas", default=0, help="With --to, the number of members.")
 @click.option(
     "--target-time",
     default="",
+    metavar="TIME|latest",
     help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z.",
 )
 @click.option("--target-index", default=0, help="Replay the archived log up to this index.")
@@ -163,51 +179,91 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
     help="Confirm an in-place restore, which discards all writes after the restore point.",
 )
 @click.option(
+    "--no-safety-backup",
+    is_flag=True,
+    help="With --in-place, do not back up the current data first. Required if the cluster is down.",
+)
+@click.option(
     "--no-wait", is_flag=True, help="Create the resource, print its name and exit without waiting."
 )
 @_kubectl_options
 @click.pass_obj
-def restore(
-    kubectl: Kubectl,
-    *,
-    backup_name: str,
-    survivor: str,
-    in_place: str,
-    to: str,
-    spec_from: str,
-    target_time: str,
-    target_index: int,
-    accept_data_loss: bool,
-    no_wait: bool,
-) -> None:
-    """Restore a cluster from BACKUP or from a surviving member.
+def restore(kubectl: Kubectl, *, in_place: str, to: str, no_wait: bool, **options: Any) -> None:
+    """Restore a cluster from BACKUP, from a backup store, or from a surviving member.
+
+    With --from-cluster and --to, no FaunaCluster or FaunaBackup has to exist.
 
     Without --accept-data-loss, an in-place restore is a dry run: it reports what would be lost and
     changes nothing.
     """
-    source = manifests.RestoreSource(backup_name, survivor, target_time, target_index)
-    problems = source.problems()
-    if bool(in_place) == bool(to):
-        problems.append("specify exactly one of --in-place and --to")
-    if survivor and to:
-        problems.append("--survivor requires --in-place and cannot be used with --to")
-    if problems:
+    source = manifests.RestoreSource(
+        backup=options["backup_name"],
+        survivor=options["survivor"],
+        time=options["target_time"],
+        index=options["target_index"],
+        cluster=options["from_cluster"],
+        cluster_id=options["from_cluster_id"],
+        incarnation=options["from_incarnation"],
+        backup_id=options["backup_id"],
+    )
+    given = StoreOptions(**{field.name: options[field.name] for field in fields(StoreOptions)})
+    if problems := source.problems() + _restore_problems(in_place, to, options):
         _exit("\n".join(problems), USAGE)
+    source_name = source.cluster.rpartition("/")[2]
+    located = given.locate(kubectl, source_name) if source.cluster else None
+    source_spec = source.as_spec(located["backup"]["storage"] if located else None)
     if to:
-        template_name = spec_from or str(
-            kubectl.get(BACKUP, backup_name)["spec"]["clusterRef"]["name"]
-        )
-        manifest = manifests.restore_to_new(
-            _timestamped_name(to), source, to, kubectl.get(CLUSTER, template_name)
-        )
+        spec = _new_cluster_spec(kubectl, given, source, options)
+        manifest = manifests.restore_to_new(_timestamped_name(to), source_spec, to, spec)
     else:
-        cluster = kubectl.get(CLUSTER, in_place)
         manifest = manifests.restore_in_place(
-            _timestamped_name(in_place), source, cluster, accepted=accept_data_loss
+            _timestamped_name(in_place),
+            source_spec,
+            kubectl.get(CLUSTER, in_place),
+            accepted=options["accept_data_loss"],
+            safety_backup=not options["no_safety_backup"],
         )
     _create_and_wait(kubectl, manifest, wait=not no_wait)
-    if in_place and not accept_data_loss:
+    if in_place and not options["accept_data_loss"]:
         click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
+
+
+def _restore_problems(in_place: str, to: str, options: Object) -> list[str]:
+    """Return one message for each option that does not suit the source or the target."""
+    for_new_cluster = any(options[key] for key in ("spec_from", "size", "replicas", "image"))
+    checks = (
+        (bool(in_place) == bool(to), "specify exactly one of --in-place and --to"),
+        (options["survivor"] and to, "--survivor requires --in-place and cannot be used with --to"),
+        (options["store"] and not options["from_cluster"], "--store requires --from-cluster"),
+        (options["no_safety_backup"] and to, "--no-safety-backup requires --in-place"),
+        (for_new_cluster and not to, "--spec-from, --size, --replicas and --image require --to"),
+        (options["spec_from"] and options["filename"], "--spec-from and -f are mutually exclusive"),
+    )
+    return [message for applies, message in checks if applies]
+
+
+def _new_cluster_spec(
+    kubectl: Kubectl, given: StoreOptions, source: manifests.RestoreSource, options: Object
+) -> Object:
+    """Return the spec of the cluster to create. Raises `Refused` if its size is unknown."""
+    name = options["spec_from"] or source.cluster.rpartition("/")[2]
+    if options["spec_from"]:
+        kubectl.get(CLUSTER, name)  # fail at once if the name is mistyped
+    elif source.backup:
+        name = kubectl.get(BACKUP, source.backup)["spec"]["clusterRef"]["name"]
+    spec = given.spec(kubectl, name)
+    if options["size"]:
+        spec["storage"] = {**spec.get("storage", {}), "size": options["size"]}
+    if options["replicas"]:
+        spec["replicas"] = options["replicas"]
+    if "storage" not in spec:
+        raise Refused(
+            f"there is no spec of FaunaCluster {name} to copy; pass its manifest with -f FILE, "
+            "or pass --size, such as --size 20Gi, to use the defaults for everything else"
+        )
+    if not spec.get("backup", {}).get("storage"):
+        click.echo("The new cluster has no spec.backup.storage. Add it to take backups.", err=True)
+    return spec
 
 
 @commands.command()
@@ -305,7 +361,7 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
             client.close()
 
 
-for _command in (report, *lifecycle.COMMANDS):
+for _command in (backups, report, *lifecycle.COMMANDS):
     _kubectl_options(_command)
     commands.add_command(_command)
 
@@ -332,6 +388,8 @@ def _create_and_wait(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
     finished = wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended)
     click.echo(f"{name}: {output.progress(finished)}")
+    for line in output.restore_point_lines(finished):
+        click.echo(line)
     if output.has_failed(finished):
         sys.exit(FAILED)
 

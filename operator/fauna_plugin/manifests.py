@@ -1,11 +1,13 @@
 """Pure functions that build the FaunaBackup and FaunaRestore manifests the plugin creates."""
 
+import re
 from dataclasses import dataclass
 from typing import Any
 
 Object = dict[str, Any]
 
 API_VERSION = "fauna.dev/v1alpha1"
+TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
 # Spec fields that a new cluster does not inherit.
 NOT_COPIED = ("bootstrap", "deletionProtection", "hibernated", "paused", "replaceMembers")
 
@@ -18,43 +20,63 @@ def backup(name: str, cluster: str, verify: str) -> Object:
 
 @dataclass(frozen=True)
 class RestoreSource:
-    """The source of a restore: a backup with an optional target point, or a surviving member."""
+    """The source of a restore: a FaunaBackup, a cluster's backups in a store, or a member."""
 
     backup: str = ""
     survivor: str = ""  # a member's name, or auto
     time: str = ""
     index: int = 0
+    cluster: str = ""  # "name" or "namespace/name" in the store
+    # The next three narrow the choice among the backups of `cluster`.
+    cluster_id: str = ""
+    incarnation: int = 0
+    backup_id: str = ""
 
     def problems(self) -> list[str]:
         """Return one message for each invalid combination of options, or [] if there is none."""
         problems = []
-        if bool(self.backup) == bool(self.survivor):
-            problems.append("specify exactly one of BACKUP and --survivor")
+        if sum(map(bool, (self.backup, self.cluster, self.survivor))) != 1:
+            problems.append("specify exactly one of BACKUP, --from-cluster and --survivor")
+        if (self.cluster_id or self.incarnation or self.backup_id) and not self.cluster:
+            problems.append(
+                "--from-cluster-id, --from-incarnation and --backup-id require --from-cluster"
+            )
+        if self.time and not re.fullmatch(TARGET_TIME, self.time):
+            problems.append(
+                f"--target-time must be latest or like 2026-11-22T10:00:00Z, not {self.time!r}"
+            )
         if self.time and self.index:
             problems.append("--target-time and --target-index are mutually exclusive")
         if self.survivor and (self.time or self.index):
             problems.append("--survivor cannot be used with --target-time or --target-index")
         return problems
 
-    def as_spec(self) -> Object:
-        """Return the FaunaRestore's `spec.source`."""
+    def as_spec(self, storage: Object | None) -> Object:
+        """Return the FaunaRestore's `spec.source`. `storage` holds the backups of `cluster`."""
         if self.survivor:
             member = {"auto": True} if self.survivor == "auto" else {"name": self.survivor}
             return {"survivingMember": member}
         point: Object = {"targetTime": self.time} if self.time else {}
         point |= {"targetIndex": self.index} if self.index else {}
-        return {"backupName": self.backup, **point}
+        if self.backup:
+            return {"backupName": self.backup, **point}
+        external = {
+            "storage": storage,
+            "clusterName": self.cluster,
+            "clusterID": self.cluster_id,
+            "incarnation": self.incarnation,
+            "backupID": self.backup_id,
+        }
+        return {"external": {key: value for key, value in external.items() if value}, **point}
 
 
 def restore_in_place(
-    name: str, source: RestoreSource, cluster: Object, *, accepted: bool
+    name: str, source: Object, cluster: Object, *, accepted: bool, safety_backup: bool
 ) -> Object:
     """Return an in-place FaunaRestore. It is a dry run unless the data loss is `accepted`."""
     metadata = cluster["metadata"]
-    spec: Object = {
-        "source": source.as_spec(),
-        "target": {"inPlace": {"clusterName": metadata["name"]}},
-    }
+    in_place = {"clusterName": metadata["name"], "safetyBackup": safety_backup}
+    spec: Object = {"source": source, "target": {"inPlace": in_place}}
     if accepted:
         spec["confirm"] = {"clusterUID": metadata["uid"], "acceptDataLoss": True}
     else:
@@ -62,13 +84,18 @@ def restore_in_place(
     return _resource("FaunaRestore", name, spec)
 
 
-def restore_to_new(name: str, source: RestoreSource, cluster: str, spec_from: Object) -> Object:
-    """Return a FaunaRestore that creates `cluster` with the spec of the cluster `spec_from`."""
-    spec = {key: value for key, value in spec_from["spec"].items() if key not in NOT_COPIED}
-    if size := (spec_from.get("status") or {}).get("volumeSize"):  # includes automatic growth
-        spec["storage"] = {**spec["storage"], "size": size}
+def restore_to_new(name: str, source: Object, cluster: str, spec: Object) -> Object:
+    """Return a FaunaRestore that creates `cluster` with `spec`."""
     target = {"newCluster": {"name": cluster, "spec": spec}}
-    return _resource("FaunaRestore", name, {"source": source.as_spec(), "target": target})
+    return _resource("FaunaRestore", name, {"source": source, "target": target})
+
+
+def copied_spec(cluster: Object) -> Object:
+    """Return the part of a FaunaCluster's spec that a new cluster inherits."""
+    spec = {key: value for key, value in cluster["spec"].items() if key not in NOT_COPIED}
+    if size := (cluster.get("status") or {}).get("volumeSize"):  # includes automatic growth
+        spec["storage"] = {**spec["storage"], "size": size}
+    return spec
 
 
 def _resource(kind: str, name: str, spec: Object) -> Object:

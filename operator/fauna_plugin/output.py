@@ -135,6 +135,19 @@ def progress(resource: Object) -> str:
     return ", ".join(parts)
 
 
+def restore_point_lines(resource: Object) -> Iterator[str]:
+    """Yield the point that a FaunaRestore selected, and the warnings not in its message."""
+    status = resource.get("status") or {}
+    if status.get("restoredTime") and (source := status.get("source")):
+        yield (
+            f"restore point: {status['restoredTime']}, from backup {source['backupID']}"
+            f" of cluster {source['clusterID']}"
+        )
+    for warning in status.get("warnings", ()):
+        if warning not in status.get("message", ""):
+            yield f"warning: {warning}"
+
+
 def has_ended(resource: Object) -> bool:
     """Return whether a backup or restore has completed or failed."""
     return (resource.get("status") or {}).get("phase") in TERMINAL_PHASES

@@ -155,7 +155,7 @@ def collect(kubectl: Kubectl, name: str, operator_namespace: str, log_lines: int
         find = partial(kubectl.find, kind, f"fauna.dev/cluster={name}")
         objects += bundle.add_objects(f"{kind}.json", find)
     operators = bundle.add_objects(
-        "operator.json", partial(_operator_pods, kubectl, operator_namespace)
+        "operator.json", partial(operator_pods, kubectl, operator_namespace)
     )
     uids = {each["metadata"].get("uid") for each in objects}
     bundle.add_objects(
@@ -180,7 +180,7 @@ def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Object]:
     return [each for each in found if cluster_of(each["spec"]) == cluster]
 
 
-def _operator_pods(kubectl: Kubectl, namespace: str) -> list[Object]:
+def operator_pods(kubectl: Kubectl, namespace: str) -> list[Object]:
     """Return the operator's pods in `namespace`, or else in the cluster's or any namespace."""
     if namespace:
         return kubectl.with_options(namespace=namespace).find("pods", OPERATOR_SELECTOR)

@@ -1,0 +1,53 @@
+"""The manifest of the pod with which `kubectl fauna backups` reads a backup store.
+
+The listing runs in the namespace, because the store's endpoint, its credentials and its PVC are
+often usable only from there. The pod has no cluster label, so the operator ignores it.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from fauna_operator.model import Spec
+from fauna_operator.model.containers import CONTAINER
+from fauna_operator.render import names
+from fauna_operator.render.customize import customize, pod_template
+from fauna_operator.render.pods import job_resources
+from fauna_operator.render.security import container_security_context, pod_security_context
+from fauna_operator.render.stores import store_access
+
+Manifest = dict[str, Any]
+
+
+def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
+    """Return a pod that runs `faunadb list-backups ARGUMENTS` on `spec.backup.storage`."""
+    assert spec.backup.storage is not None, "the caller has found a store"
+    access = store_access(spec.backup.storage.as_dict, writes=False)
+    container = {
+        "name": CONTAINER,
+        "image": spec.image.reference,
+        "imagePullPolicy": spec.image.pull_policy,
+        "args": ["list-backups", *access.arguments, *arguments],
+        "resources": job_resources("backup"),
+        "securityContext": container_security_context(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": list(access.mounts),
+    }
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"generateName": "fauna-list-backups-", "labels": {names.COMPONENT: "listing"}},
+        "spec": {
+            "activeDeadlineSeconds": timeout_s,
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": 1,
+            "securityContext": pod_security_context(),
+            "containers": [container],
+            "volumes": list(access.volumes),
+            "imagePullSecrets": [{"name": name} for name in spec.image.pull_secrets],
+            "nodeSelector": spec.scheduling.node_selector,
+            "tolerations": list(spec.scheduling.tolerations),
+        },
+    }
+    return customize(pod, pod_template(spec, "backup"))

@@ -1,0 +1,154 @@
+"""The command `kubectl fauna backups`, which lists a backup store through a temporary pod."""
+
+import json
+import time
+from contextlib import suppress
+
+import click
+import msgspec
+
+from fauna_operator.model import Spec
+from fauna_operator.model.containers import CONTAINER, termination
+from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
+from fauna_operator.render.customize import template_error
+from fauna_operator.render.listing import listing_pod
+from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.report import operator_pods
+from fauna_plugin.stores import CLUSTER, StoreOptions, parse_image, store_options
+
+POLL_S = 0.5
+MEMBER_IMAGE_FLAG = "--member-image="
+
+
+@click.command()
+@click.argument("name", metavar="[[NAMESPACE/]NAME]", default="")
+@store_options
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    show_default=True,
+    help="Format of the listing.",
+)
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.IntRange(min=1),
+    default=300,
+    show_default=True,
+    metavar="SECONDS",
+    help="Give up after this long.",
+)
+@click.pass_obj
+def backups(kubectl: Kubectl, name: str, output: str, timeout_s: int, **options: str) -> None:
+    """List the backups in a store and the times that can be restored.
+
+    With a name, lists only that cluster. No FaunaCluster or FaunaBackup has to exist. The store is
+    read by a temporary pod in the namespace, so you need permission to create pods.
+    """
+    given, local_name = StoreOptions(**options), name.rpartition("/")[2]
+    fields = given.locate(kubectl, local_name)
+    spec = _parse_spec({**fields, "image": _complete_image(kubectl, fields.get("image", {}))})
+    _check_dependencies(kubectl, spec)
+    # JSON log lines can be told apart from the table, with which the pod's log mixes them.
+    arguments = ["--log-format=json", f"--output={output}", "--", *filter(None, [name])]
+    lines = _run_pod(kubectl, listing_pod(spec, arguments, timeout_s), timeout_s).splitlines()
+    if output == "json":
+        click.echo("\n".join(line for line in lines if line.startswith('{"timelines"')))
+    else:
+        click.echo("\n".join(line for line in lines if not line.startswith("{")))
+
+
+def _complete_image(kubectl: Kubectl, image: Object) -> Object:
+    """Add the parts that the operator would supply for `spec.image`."""
+    if "repository" in image and ("tag" in image or "digest" in image):
+        return image
+    references = []
+    with suppress(Refused):  # the user may not be allowed to read the operator's namespace
+        references = [
+            argument.removeprefix(MEMBER_IMAGE_FLAG)
+            for pod in operator_pods(kubectl, "")
+            for container in pod["spec"]["containers"]
+            for argument in container.get("args", ())
+            if argument.startswith(MEMBER_IMAGE_FLAG)
+        ]
+    references = references or [
+        each["status"]["image"]
+        for each in kubectl.find(CLUSTER)
+        if "image" in each.get("status", {})
+    ]
+    if not references:
+        raise Refused(
+            "cannot determine the faunadb image, because no operator pod is visible; "
+            "pass --image REPOSITORY:TAG"
+        )
+    return parse_image(references[0]) | image
+
+
+def _parse_spec(fields: Object) -> Spec:
+    """Parse a spec, which the API server has not validated if it comes from a file."""
+    try:
+        spec = msgspec.convert({**fields, "storage": {"size": ""}}, Spec)
+    except msgspec.ValidationError as error:
+        raise Refused(f"the FaunaCluster spec is invalid: {error}") from None
+    if spec.backup.storage is None or len(spec.backup.storage.as_dict) != 1:
+        raise Refused("spec.backup.storage must set exactly one of s3, gcs, azure and pvc")
+    if error_text := template_error(spec, "backup"):
+        raise Refused(error_text)
+    return spec
+
+
+def _check_dependencies(kubectl: Kubectl, spec: Spec) -> None:
+    """Raise `Refused` for a missing Secret or PVC, for which the pod would wait indefinitely."""
+    storage = spec.backup.storage
+    assert storage is not None, "checked by _parse_spec"
+    required = [("Secret", name) for name in storage.secret_names]
+    required += [("PersistentVolumeClaim", storage.pvc_name)] if storage.pvc_name else []
+    for kind, name in required:
+        try:
+            kubectl.text("get", kind.lower(), name, "-o", "name")
+        except NotFound:
+            why = f"cannot read {storage.location}: {kind} {name} not found in this namespace"
+            raise Refused(f"{why}; create it first") from None
+        except Refused:
+            continue  # a user who may not read it can still mount it
+
+
+def _run_pod(kubectl: Kubectl, manifest: Object, timeout_s: int) -> str:
+    """Create a pod, return the log of its successful run, and delete it. Raises `Refused`."""
+    name = kubectl.create(manifest)["metadata"]["name"]
+    try:
+        exited = _await_exit(kubectl, name, timeout_s)
+        if exited["exitCode"]:
+            raise Refused(f"cannot list the backups: {_failure(exited)}")
+        return kubectl.text("logs", name, f"--container={CONTAINER}")
+    finally:
+        with suppress(Refused):
+            kubectl.text("delete", "pod", name, "--wait=false")
+
+
+def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Object:
+    """Return the terminated state of the pod's own container. Sidecars may still be running."""
+    deadline_s, reported = time.monotonic() + timeout_s, ""
+    while True:
+        pod = kubectl.get("pod", name)
+        if exited := termination(pod):
+            return dict(exited)
+        problem, phase = pod_problem(pod), pod.get("status", {}).get("phase", "Pending")
+        if problem and (problem.reason in PERSISTENT_REASONS or phase == "Failed"):
+            raise Refused(f"cannot list the backups: pod {problem}")
+        if time.monotonic() > deadline_s:
+            state = problem or f"{name} is still {phase}"
+            raise Refused(f"no listing after {timeout_s} s: pod {state}; --timeout sets the limit")
+        if problem and str(problem) != reported:
+            reported = str(problem)
+            click.echo(f"waiting for pod {problem}", err=True)
+        time.sleep(POLL_S)
+
+
+def _failure(exited: Object) -> str:
+    line = str(exited.get("message", "")).strip().rpartition("\n")[2]
+    with suppress(ValueError, KeyError, TypeError):
+        return str(json.loads(line)["detail"])
+    return line or f"{exited.get('reason', 'Error')}, exit code {exited['exitCode']}"

@@ -1,0 +1,106 @@
+"""Recovery from only a bucket: the automatic restore, the listing, and restores by cluster name."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
+from fauna_client import Client, fql
+from support.e2e.backups import BUCKET, BackupEnv, backup_store, storage_spec, take_retained_backup
+from support.e2e.restores import TIMEOUT_S, Restores, format_target_time
+from support.e2e.terminal import Terminal
+
+pytestmark = pytest.mark.e2e
+
+PAGE = (REPOSITORY / "docs/how-to/restore.md").read_text()
+SECTION = PAGE.partition("## Restore from only a bucket")[2]
+LIST, RESTORE = (each.strip() for each in re.findall(r"```sh\n(.*?)```", SECTION, re.DOTALL)[:2])
+DOCUMENTED_STORE = "s3://backups/fauna?region=us-east-1"
+
+
+def query(database: Database, text: str) -> tuple[object, int]:
+    """Return a query's result and its transaction time in microseconds since 1970."""
+    with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
+        result = client.run(fql(text))
+        return result.data, result.txn_ts
+
+
+def write_and_archive(env: BackupEnv, *numbers: int) -> list[int]:
+    """Write one document for each number, and return the transaction times once archived."""
+    times = [query(env.database, f"T.create({{n: {number}}}).n")[1] for number in numbers]
+    archived = lambda: env.archive_status().get("archived_ts", 0) >= times[-1]  # noqa: E731
+    wait_for("the writes to be archived", archived, seconds_max=TIMEOUT_S)
+    return times
+
+
+def lose_every_volume(env: BackupEnv) -> None:
+    """Delete the PVCs and the member's pod, and check that the operator restores the data."""
+    database, restores = env.database, Restores(env.database)
+    selector = "fauna.dev/component=member"
+    env.cluster.kubectl("delete", "-n", env.namespace, "pvc,pod", "-l", selector, "--wait=false")
+    find = lambda: env.cluster.api.items(restores.path) or None  # noqa: E731
+    [restore] = wait_for("the automatic FaunaRestore", find, seconds_max=TIMEOUT_S)
+    status = restores.await_phase(restore["metadata"]["name"], "Completed", "Failed")
+    assert "Completed" == status["phase"], status
+    point = f"restored to {status['restoredTime']} (entry {status['restoredIndex']})"
+    assert f"{point}, and any later writes are lost" in status["message"]
+    database.await_ready()
+    events = env.cluster.kubectl("get", "events", "-n", env.namespace)
+    assert re.search(f"Warning +AutoRestoreFinished .*{re.escape(point)}", events)
+
+
+def test_cluster_is_recovered_from_its_bucket(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    deploy.install_operator(kubernetes, namespace, replicas=1)
+    with backup_store(kubernetes, namespace, tmp_path) as server:
+        database = Database(kubernetes, namespace)
+        env, terminal = BackupEnv(database, server), Terminal(database, tmp_path)
+        enabled = {"enabled": True}
+        backup = {"storage": storage_spec(server), "archive": enabled, "autoRestore": enabled}
+        database.create(deploy.manifest(kubernetes, replicas=1, backup=backup))
+        database.await_ready()
+        query(database, 'Collection.create({name: "T"})')
+        first = env.status(take_retained_backup(env, "first"))
+        write_and_archive(env, 1)
+
+        # The automatic restore is an in-place restore of the backup and the archive.
+        lose_every_volume(env)
+        assert [1] == query(database, "T.all().map(.n).toArray()")[0]
+        target_ts, last_ts = write_and_archive(env, 2, 3)
+
+        # Only the bucket and its credentials are left.
+        doomed = "faunacluster,faunabackup,faunarestore,pvc,configmap,secret"
+        selector = "fauna.dev/cluster=orders"
+        [base] = [each for each in kubernetes.api.items(env.path("faunabackups")) if is_base(each)]
+        kubernetes.api.merge(
+            env.path("faunabackups", base["metadata"]["name"]), {"metadata": {"finalizers": None}}
+        )
+        kubernetes.kubectl("delete", "-n", namespace, "faunacluster,faunabackup", "--all")
+        kubernetes.kubectl("delete", "-n", namespace, doomed, "-l", selector)
+
+        code, listing = terminal.run(LIST.replace(DOCUMENTED_STORE, server.url(BUCKET)))
+        rows = [line.split() for line in listing.splitlines()]
+        name, ids = f"{namespace}/orders", f"{first['clusterID']}/2"
+        assert (0, [name, first["backupID"]], first["size"]) == (code, rows[1][:2], rows[1][3])
+        assert [name, "latest", ids] == [rows[-1][0], *rows[-1][3:]]
+        assert rows[-1][2].startswith(format_target_time(last_ts)[:19])
+
+        # The target time is in the incarnation that the in-place restore has just started.
+        manifest = deploy.manifest(kubernetes, replicas=1, backup={"storage": backup["storage"]})
+        (tmp_path / "orders.json").write_text(json.dumps(manifest))
+        command = RESTORE.replace("orders.yaml", f"{tmp_path}/orders.json")
+        code, output = terminal.run(f"{command} --target-time {format_target_time(target_ts)}")
+        assert (0, True) == (code, f"from backup {base['status']['backupID']}" in output)
+        assert [1, 2] == query(database, "T.all().map(.n).toArray().order()")[0]
+
+
+def is_base(backup: Json) -> bool:
+    return bool(backup["metadata"]["name"].endswith("-base"))
