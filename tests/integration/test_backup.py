@@ -451,5 +451,6 @@ def test_backup_guide_commands_work(tmp_path: Path) -> None:
     output = run_page("how-to/backup-without-kubernetes.md", tmp_path)
 
     assert '"verified": "restore"' in output
+    assert "orders   monday" in output.partition("CLUSTER  BACKUP")[2]
     assert '"Ada"' in output
     assert 2 <= output.count('"state_hash"')

@@ -143,7 +143,8 @@ class Archiver:
         self._lag = Lag(time.monotonic())
         self._gap_since_s = time.monotonic()  # when the suspected gap was first observed
         self._suspected_gap: Range | None = None
-        self.has_listed = asyncio.Event()  # set after the initial listing of the store
+        # Set after the first poll that reached a member of the archive's newest incarnation.
+        self.has_connected = asyncio.Event()
 
     def status(self) -> ArchiveStatus:
         """Return the current progress and lag."""
@@ -161,10 +162,10 @@ class Archiver:
         newest = await asyncio.to_thread(self._newest_incarnation)
         if newest is not None:
             await self._switch_incarnation(newest)
-        self.has_listed.set()
         while True:
             try:
                 await self._poll()
+                self.has_connected.set()
                 self._set_problem("")
             except (MemberFailed, StoreFailed, OSError) as problem:
                 self._set_problem(str(problem))

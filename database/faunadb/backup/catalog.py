@@ -6,7 +6,10 @@ Several timelines, even of different cluster IDs, can have the same cluster name
 
 Each usable backup can recover a window of time, from its last transaction to the last one that the
 archive holds without a gap. Every point in time belongs to the timeline that was current at that
-time, so the windows of one cluster ID never overlap.
+time, so the windows of one cluster never overlap.
+
+A cluster that started from copied volumes keeps the original's cluster ID and writes to a subfolder
+`copy-…`. It may be the only one left, so the catalog includes it, as a cluster of its own.
 
 The catalog is computed from the objects themselves. There is no index that could be outdated.
 
@@ -34,12 +37,13 @@ from faunadb.backup.archive_format import (
     segments_covering,
 )
 from faunadb.backup.manifest import LOG, MANIFEST, Manifest, backup_folder
-from faunadb.backup.object_store import ObjectMissing, ObjectStore
+from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.replay import parse_time, transaction_times
 from faunadb.backup.verify import find_manifest
 from faunadb.errors import Corrupt
 
 READERS = 8  # manifests that are read concurrently
+_COPY_OBJECT = re.compile(r"(copy-[0-9a-f]{8})/(.+)")
 _BACKUP_OBJECT = re.compile(r"(?:(.+)/)?([0-9a-f]{32})/([^/]+)/([^/]+)")
 
 
@@ -70,6 +74,12 @@ class Timeline(msgspec.Struct, frozen=True):
     backups: tuple[Backup, ...]
     archive_bytes: int
     last_ts: int  # the last known transaction, whether or not it can be restored
+    subfolder: str = ""  # the folder of a copy; "" for the store itself
+
+    @property
+    def folder(self) -> str:
+        """The cluster's folder in the store, which tells a copy from its original."""
+        return f"{self.subfolder}/{self.cluster_id}".lstrip("/")
 
     def windows(self) -> list[tuple[int, int]]:
         """Return the recoverable time ranges, merged and in ascending order."""
@@ -85,7 +95,7 @@ class Timeline(msgspec.Struct, frozen=True):
 class UnusableBackup(NamedTuple):
     """A backup folder that cannot be restored, and the reason."""
 
-    cluster_id: str
+    folder: str  # as `Timeline.folder`
     backup_id: str
     problem: str
 
@@ -99,8 +109,23 @@ class Catalog(NamedTuple):
 
 
 def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
-    """List a store, or only one cluster ID in it. Raises `StoreFailed`."""
-    sizes = dict(objects.list(cluster_id))
+    """List a store, or only one cluster ID in it without its copies. Raises `StoreFailed`."""
+    sizes: dict[str, dict[str, int]] = defaultdict(dict)
+    for key, size_bytes in objects.list(cluster_id):
+        copied = _COPY_OBJECT.fullmatch(key)
+        subfolder, inner_key = copied.groups() if copied else ("", key)
+        sizes[subfolder][inner_key] = size_bytes
+    parts = [_read_subfolder(objects, name, sizes[name]) for name in sorted(sizes)]
+    return Catalog(
+        tuple(_in_order([each for part in parts for each in part.timelines])),
+        tuple(each for part in parts for each in part.unusable),
+        tuple(each for part in parts for each in part.other_prefixes),
+    )
+
+
+def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]) -> Catalog:
+    """Return the unordered catalog of the objects in `sizes`, whose keys omit `subfolder`."""
+    objects, prefix = Subfolder(store, subfolder), f"{subfolder}/".lstrip("/")
     folders: set[tuple[str, str]] = set()
     other_prefixes: set[str] = set()
     archives: dict[tuple[str, Incarnation], list[str]] = defaultdict(list)
@@ -110,7 +135,7 @@ def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
         if incarnation := parse_incarnation(key, owner):
             archives[owner, incarnation].append(key)
         elif found and found[1] and found[4] == MANIFEST:
-            other_prefixes.add(found[1])
+            other_prefixes.add(prefix + found[1])
         elif found and not found[1] and found[3] != LOG:
             folders.add((found[2], found[3]))
     with ThreadPoolExecutor(READERS) as pool:
@@ -125,8 +150,12 @@ def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
         for key, found in manifests.items()
     ]
     return Catalog(
-        tuple(_in_order(timelines)),
-        tuple(each for each in backups if isinstance(each, UnusableBackup)),
+        tuple(msgspec.structs.replace(each, subfolder=subfolder) for each in timelines),
+        tuple(
+            each._replace(folder=prefix + each.folder)
+            for each in backups
+            if isinstance(each, UnusableBackup)
+        ),
         tuple(sorted(other_prefixes)),
     )
 
@@ -222,25 +251,25 @@ def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTi
 def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
     """Name all timelines, order those of each name, and remove the overlap of their windows."""
     timelines = sorted(timelines, key=lambda each: (each.incarnation.number, began_us(each)))
-    names = {each.cluster_id: each.cluster for each in timelines if each.cluster}
+    names = {each.folder: each.cluster for each in timelines if each.cluster}
     timelines = [
-        msgspec.structs.replace(each, cluster=each.cluster or names.get(each.cluster_id, ""))
+        msgspec.structs.replace(each, cluster=each.cluster or names.get(each.folder, ""))
         for each in timelines
     ]
     began: dict[str, int] = {}
     for each in timelines:
         if each.backups:
-            began.setdefault(each.cluster_id, began_us(each))
-    timelines.sort(key=lambda each: (each.cluster, began.get(each.cluster_id, 0), each.cluster_id))
+            began.setdefault(each.folder, began_us(each))
+    timelines.sort(key=lambda each: (each.cluster, began.get(each.folder, 0), each.folder))
     # Clusters that only share a name may have run at the same time, so they are kept apart.
     covered_us: dict[tuple[str, str], int] = {}
     for each in timelines:
-        after_us = covered_us.get((each.cluster, each.cluster_id), -1)
+        after_us = covered_us.get((each.cluster, each.folder), -1)
         backups = tuple(
             msgspec.structs.replace(backup, from_us=max(backup.from_us, after_us + 1))
             for backup in each.backups
         )
-        covered_us[each.cluster, each.cluster_id] = max(after_us, each.last_ts)
+        covered_us[each.cluster, each.folder] = max(after_us, each.last_ts)
         yield msgspec.structs.replace(each, backups=backups)
 
 

@@ -364,6 +364,29 @@ class CloudObjectStore:
         raise StoreFailed(f"{location}: {summarize(str(error))}") from error
 
 
+class Subfolder:
+    """The part of a store below the folder `name`, or the whole store if `name` is ""."""
+
+    def __init__(self, objects: ObjectStore, name: str) -> None:
+        self._objects, self._prefix = objects, f"{name}/" if name else ""
+
+    def put(self, key: str, data: bytes | bytearray) -> None:
+        self._objects.put(self._prefix + key, data)
+
+    def put_new(self, key: str, data: bytes | bytearray) -> None:
+        self._objects.put_new(self._prefix + key, data)
+
+    def get(self, key: str, bytes_max: int) -> memoryview:
+        return self._objects.get(self._prefix + key, bytes_max)
+
+    def list(self, prefix: str) -> Iterator[StoredObject]:
+        for key, size_bytes in self._objects.list(self._prefix + prefix):
+            yield StoredObject(key.removeprefix(self._prefix), size_bytes)
+
+    def delete(self, key: str) -> None:
+        self._objects.delete(self._prefix + key)
+
+
 class FolderObjectStore:
     """A folder on a mounted volume. An object is synced before it is renamed into place."""
 

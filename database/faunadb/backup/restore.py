@@ -91,6 +91,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     target: str = ""  # point-in-time target: "", "index I" or "ts T"
     # The request from which the backup and the target were selected; "" if both were given.
     query: str = ""
+    subfolder: str = ""  # the folder of the store in which the query found the backup
 
 
 class RestoreResult(msgspec.Struct, frozen=True):

@@ -44,6 +44,7 @@ class RestorePoint(NamedTuple):
     manifest: Manifest
     target: Target
     warnings: tuple[str, ...] = ()
+    subfolder: str = ""  # the folder of the store that holds the backup, if it is a copy's
 
 
 def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
@@ -59,7 +60,10 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
         warnings = _latest_warnings(catalog, timelines, backup) if target != query.target else []
     if backup.manifest.verified == "none":
         warnings.append(f"backup {backup.manifest.backup_id} was not verified when it was taken")
-    return RestorePoint(backup.manifest, target, tuple(warnings))
+    subfolder = next(each.subfolder for each in timelines if backup in each.backups)
+    if subfolder:
+        warnings.append(f"the data is that of a cluster started from copied volumes, {subfolder}")
+    return RestorePoint(backup.manifest, target, tuple(warnings), subfolder)
 
 
 def has_name(timeline: Timeline, name: str) -> bool:
@@ -78,7 +82,7 @@ def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]
         each
         for each in catalog.timelines
         if has_name(each, query.cluster)
-        and query.cluster_id in ("", each.cluster_id)
+        and query.cluster_id in ("", each.folder)  # an ID means the original, not its copies
         and query.incarnation in (0, each.incarnation.number)
         and (not query.backup_id or _candidates(each, query))
     ]
@@ -164,13 +168,13 @@ def _at_time(
 
 def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Backup) -> list[str]:
     """Return the reasons that the latest recoverable point may not be the data that is wanted."""
-    cluster_id = backup.manifest.cluster_id
+    folder = timelines[-1].folder
     warnings = [backup.limit] if backup.limit else []
-    earlier = {each.cluster_id: each.last_ts for each in timelines if each.cluster_id != cluster_id}
+    earlier = {each.folder: each.last_ts for each in timelines if each.folder != folder}
     if earlier:
         ends = [f"{key} until {format_time(last_ts)}" for key, last_ts in earlier.items()]
         warnings.append(f"earlier clusters had the same name: {_listed(ends)}")
-    if skipped := [each.backup_id for each in catalog.unusable if each.cluster_id == cluster_id]:
+    if skipped := [each.backup_id for each in catalog.unusable if each.folder == folder]:
         warnings.append(f"incomplete or damaged backups were skipped: {_listed(skipped)}")
     return warnings
 
@@ -184,10 +188,16 @@ def _preference(backup: Backup) -> tuple[bool, int, int]:
 
 
 def _concurrent(timelines: Sequence[Timeline]) -> TargetUnreachable:
+    advice = "specify the cluster ID and the incarnation"
+    if copies := [each.subfolder for each in timelines if each.subfolder]:
+        advice = (
+            f"to restore a copy, add {' or '.join(copies)} to the store's prefix;"
+            " to restore the original, specify its cluster ID"
+        )
     return TargetUnreachable(
         "ambiguous_cluster",
         f"two clusters named {_label(timelines[0])} were running at the same time:"
-        f" {' and '.join(map(_describe, timelines))}; specify the cluster ID and the incarnation",
+        f" {' and '.join(map(_describe, timelines))}; {advice}",
     )
 
 
@@ -197,11 +207,11 @@ def _recoverable(timelines: Sequence[Timeline]) -> str:
 
 
 def _label(timeline: Timeline) -> str:
-    return timeline.cluster or timeline.cluster_id
+    return timeline.cluster or timeline.folder
 
 
 def _describe(timeline: Timeline) -> str:
-    return f"incarnation {timeline.incarnation.number} of cluster {timeline.cluster_id}"
+    return f"incarnation {timeline.incarnation.number} of cluster {timeline.folder}"
 
 
 def _listed(items: Sequence[str]) -> str:

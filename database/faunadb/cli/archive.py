@@ -95,8 +95,12 @@ async def _archive(
 async def _apply_retention(
     archive: Archiver, objects: ObjectStore, cluster_id: str, logger: Logger
 ) -> None:
-    """Start retention after the archiver's first listing, which would see deletions as gaps."""
-    await archive.has_listed.wait()
+    """Start retention once the archiver has listed the store and reached its cluster.
+
+    The first listing would see deletions as gaps. An archiver that has no cluster, such as one that
+    a namespace restore has duplicated, must not delete anything.
+    """
+    await archive.has_connected.wait()
     await trim_periodically(objects, cluster_id, logger.event)
 
 

@@ -31,7 +31,13 @@ from faunadb.backup.create import (
     make_backup,
     verify_backup,
 )
-from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
+from faunadb.backup.object_store import (
+    InvalidStoreConfig,
+    ObjectStore,
+    StoreFailed,
+    Subfolder,
+    open_store,
+)
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import (
     DirectoryTaken,
@@ -171,6 +177,7 @@ def _source_fields(point: RestorePoint) -> dict[str, Any]:
         "from_cluster_id": point.manifest.cluster_id,
         "from_incarnation": point.manifest.incarnation,
         "backup_id": point.manifest.backup_id,
+        "subfolder": point.subfolder,
         "warnings": list(point.warnings),
     }
 
@@ -182,16 +189,17 @@ def _restore_options(
 
     If the `earlier` attempt had the same query, this one keeps its backup and target.
     """
-    query, fields = _query(options), {}
+    query, fields, subfolder = _query(options), {}, ""
     query_text = "" if query is None else json.dumps(query, default=str)
     if query is None:
         source = options["from_cluster_id"], options["backup_id"], str(options["target"])
     elif earlier is not None and earlier.query == query_text:
         source = earlier.from_cluster_id, earlier.backup_id, earlier.target
+        subfolder = earlier.subfolder
     else:
         point = _select_point(context, options)
         source = point.manifest.cluster_id, point.manifest.backup_id, str(point.target)
-        fields = _source_fields(point)
+        fields, subfolder = _source_fields(point), point.subfolder
     restore_options = RestoreOptions(
         from_cluster_id=source[0],
         backup_id=source[1],
@@ -202,6 +210,7 @@ def _restore_options(
         min_timestamp_us=options["min_timestamp"],
         target=source[2],
         query=query_text,
+        subfolder=subfolder,
     )
     return restore_options, fields
 
@@ -224,14 +233,15 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
                 "restore_exists", message="this restore has already completed in the data directory"
             )
             return _restore_result(restored)
+        objects = Subfolder(context.objects, restore_options.subfolder)
         manifest = _require_manifest(
-            context.objects, restore_options.from_cluster_id, restore_options.backup_id
+            objects, restore_options.from_cluster_id, restore_options.backup_id
         )
         target = replay.Target.parse(restore_options.target)
-        plan = replay.make_plan(context.objects, manifest, target)
-        base = verify.base_pairs(context.objects, manifest, context.progress)
+        plan = replay.make_plan(objects, manifest, target)
+        base = verify.base_pairs(objects, manifest, context.progress)
         restored = restorer.run(
-            manifest, base, lambda kv: replay.apply(plan, context.objects, kv, context.progress)
+            manifest, base, lambda kv: replay.apply(plan, objects, kv, context.progress)
         )
         return fields | _restore_result(restored)
     finally:
@@ -243,13 +253,13 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     `Corrupt`.
     """
     selected = _select_point(context, options)
-    manifest = selected.manifest
-    if part := verify.missing_part(context.objects, manifest):
+    manifest, objects = selected.manifest, Subfolder(context.objects, selected.subfolder)
+    if part := verify.missing_part(objects, manifest):
         raise Corrupt(
             "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
         )
-    plan = replay.make_plan(context.objects, manifest, selected.target)
-    point = replay.predict_end(plan, context.objects, context.progress)
+    plan = replay.make_plan(objects, manifest, selected.target)
+    point = replay.predict_end(plan, objects, context.progress)
     return {
         "dry_run": True,
         **_source_fields(selected),

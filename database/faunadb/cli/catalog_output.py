@@ -13,17 +13,15 @@ Row = Sequence[str]
 def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
     """Return the entries of the cluster named `cluster`, or of all clusters if it is ""."""
     timelines = [each for each in catalog.timelines if has_name(each, cluster)]
-    newest = {each.cluster or each.cluster_id: each for each in timelines}
-    cluster_ids = {each.cluster_id for each in timelines}
+    newest = {each.cluster or each.folder: each for each in timelines}
+    folders = {each.folder for each in timelines}
     return {
         "timelines": [
-            _timeline_json(each, is_latest=newest[each.cluster or each.cluster_id] is each)
+            _timeline_json(each, is_latest=newest[each.cluster or each.folder] is each)
             for each in timelines
         ],
         "unusable": [
-            each._asdict()
-            for each in catalog.unusable
-            if not cluster or each.cluster_id in cluster_ids
+            each._asdict() for each in catalog.unusable if not cluster or each.folder in folders
         ],
         "other_prefixes": list(catalog.other_prefixes),
     }
@@ -42,6 +40,7 @@ def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
             backups.append((cluster, each["backup_id"], each["created"], *facts))
         state = "latest" if timeline["latest"] else "earlier"
         ids = f"{timeline['cluster_id']}/{timeline['incarnation']}"
+        ids += f" in {timeline['subfolder']}" if timeline["subfolder"] else ""
         ranges = timeline["recoverable"] or [{"from": "<none>", "to": "<none>"}]
         windows += [(cluster, each["from"], each["to"], state, ids) for each in ranges]
     yield from _table(backups) if len(backups) > 1 else ["No usable backups found."]
@@ -49,7 +48,7 @@ def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
         yield ""
         yield from _table(windows)
     for each in listing["unusable"]:
-        yield f"Unusable: {each['cluster_id']}/{each['backup_id']} is {each['problem']}"
+        yield f"Unusable: {each['folder']}/{each['backup_id']} is {each['problem']}"
     for prefix in listing["other_prefixes"]:
         yield f"There are more backups under the prefix {prefix}. Add it to the store's URL."
 
@@ -59,6 +58,7 @@ def _timeline_json(timeline: Timeline, *, is_latest: bool) -> dict[str, Any]:
         "cluster": timeline.cluster,
         "cluster_id": timeline.cluster_id,
         "incarnation": timeline.incarnation.number,
+        "subfolder": timeline.subfolder,
         "latest": is_latest,
         "archive_bytes": timeline.archive_bytes,
         "recoverable": [

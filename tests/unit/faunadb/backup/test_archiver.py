@@ -439,3 +439,16 @@ def test_up_to_date_follower_is_ranked_before_the_leader() -> None:
     other = MemberLogStatus("other", SECOND, 9000, is_leader=False)
 
     assert [near, leader, far] == rank_members([far, leader, other, near], FIRST)
+
+
+async def test_retention_is_not_enabled_until_a_member_is_reached(tmp_path: Path) -> None:
+    member = Member(commit=3, reachable=False)
+    harness = Harness(tmp_path, member)
+    try:
+        await harness.until(lambda: harness.members.surveys > 2)
+        assert not harness.archive.has_connected.is_set()
+
+        member.reachable = True
+        await harness.until(harness.archive.has_connected.is_set)
+    finally:
+        await harness.stop()

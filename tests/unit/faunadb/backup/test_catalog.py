@@ -7,7 +7,7 @@ import pytest
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import read_catalog
-from faunadb.backup.object_store import FolderObjectStore, ObjectStore
+from faunadb.backup.object_store import FolderObjectStore, ObjectStore, Subfolder
 from faunadb.backup.progress import Progress
 from faunadb.backup.replay import Target, format_time, make_plan, predict_end
 from faunadb.backup.restore_point import RestoreQuery, select
@@ -15,6 +15,7 @@ from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
 
 OTHER_ID = "0a" * 16  # sorts before CLUSTER_ID, so that the order of IDs cannot decide
+COPY = "copy-0123abcd"
 
 
 @pytest.fixture
@@ -37,6 +38,7 @@ def restore(objects: ObjectStore, at: float | None = None, **query: Any) -> tupl
     """Return the selected backup, and the minute of the last transaction that a replay reaches."""
     target = query.pop("target", Target(ts_us=None if at is None else minute(at)))
     point = select(read_catalog(objects), RestoreQuery(target=target, **query))
+    objects = Subfolder(objects, point.subfolder)
     plan = make_plan(objects, point.manifest, point.target)
     end = predict_end(plan, objects, Progress(lambda _event, **_fields: None))
     return point.manifest.backup_id, (end.last_ts - minute(0)) / 60e6
@@ -193,3 +195,39 @@ def test_unknown_name_is_refused_with_what_the_store_holds(tmp_path: Path) -> No
         "no_match: the object store has no usable backup of cluster users;"
         " it has backups of shop/orders; it has backups under the prefix a/b"
     ) == refusal(objects, cluster="users")
+
+
+def copy_of(original: History, name: str) -> History:
+    """Return the cluster that starts from a copy of the volumes, with its first backup."""
+    copy = History(Subfolder(original.objects, COPY), name, incarnation=2, log=original.log[:5])
+    copy.backup("base", 10, is_open=False)
+    copy.write(11, 12).archive(6, 7)
+    return copy
+
+
+def test_copy_that_replaced_its_original_is_the_latest(
+    objects: ObjectStore, orders: History
+) -> None:
+    copy_of(orders, "shop/orders")
+
+    assert ("base", 12) == restore(objects, cluster="orders")
+    assert COPY in warnings(objects)
+    assert (("base", 11), ("b4", 5)) == (restore(objects, 11.5), restore(objects, 5.5))
+    assert ("base", 12) == restore(Subfolder(objects, COPY), cluster_id=CLUSTER_ID, incarnation=2)
+    assert () == read_catalog(objects).other_prefixes
+
+
+@pytest.mark.parametrize("name", ["shop/orders", "staging/orders"])
+def test_copy_beside_a_running_original_is_never_mistaken_for_it(
+    objects: ObjectStore, orders: History, name: str
+) -> None:
+    """The original is restored in place, so both have an incarnation 2."""
+    copy_of(orders, name)
+    orders.restored_to(7).write(30).backup("b30", 31)
+
+    assert ("b30", 30) == restore(objects, cluster_id=CLUSTER_ID, incarnation=2)
+    if name == orders.cluster:
+        assert f"add {COPY} to the store's prefix" in refusal(objects, cluster=name)
+    else:
+        assert ("b30", 30) == restore(objects, cluster="shop/orders")
+        assert ("base", 12) == restore(objects, cluster=name)

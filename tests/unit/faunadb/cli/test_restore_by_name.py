@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from faunadb.backup.object_store import FolderObjectStore
+from faunadb.backup.object_store import FolderObjectStore, Subfolder
 from faunadb.cli.main import commands
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
@@ -72,3 +72,17 @@ def test_backup_id_alone_replays_nothing_unless_latest_is_requested(tmp_path: Pa
     latest = restore(tmp_path, "--backup-id=b2", "--target-time=latest")
 
     assert [minute(2), minute(3)] == [result(each)["txn_ts"] for each in (alone, latest)]
+
+
+def test_copy_is_listed_and_restored_from_its_subfolder(tmp_path: Path, orders: History) -> None:
+    """Its backup has the same cluster ID and backup ID as the original's."""
+    store = Subfolder(orders.objects, "copy-0123abcd")
+    copy = History(store, "staging/orders", incarnation=2, log=list(orders.log))
+    copy.write(10).backup("b2", 10.5)
+    copy.write(11).archive(5, 6)
+
+    assert f"{CLUSTER_ID}/2 in copy-0123abcd" in run(tmp_path, "list-backups").stdout
+    trial = result(restore(tmp_path, "--from-cluster=staging/orders", "--dry-run"))
+    assert ("copy-0123abcd", minute(11)) == (trial["subfolder"], trial["txn_ts"])
+    for _ in range(2):  # the second run finds the completed restore
+        assert minute(11) == result(restore(tmp_path, "--from-cluster=staging/orders"))["txn_ts"]
