@@ -384,6 +384,11 @@ spec:
                   description: The `metadata.generation` that this status describes.
                   type: integer
                   format: int64
+                observedUID:
+                  description: >-
+                    The `metadata.uid` that this status describes. The operator discards a status
+                    that a restore tool has copied from another resource.
+                  type: string
                 phase:
                   description: The phase of the backup.
                   type: string

@@ -1278,6 +1278,11 @@ spec:
                   description: The `metadata.generation` that this status describes.
                   type: integer
                   format: int64
+                observedUID:
+                  description: >-
+                    The `metadata.uid` that this status describes. The operator discards a status
+                    that a restore tool has copied from another resource.
+                  type: string
                 phase:
                   description: >-
                     A one-word summary of the cluster's state, such as Running, Scaling, Degraded

@@ -188,7 +188,7 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
 )
 @_kubectl_options
 @click.pass_obj
-def restore(kubectl: Kubectl, *, in_place: str, to: str, no_wait: bool, **options: Any) -> None:
+def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **options: Any) -> None:
     """Restore a cluster from BACKUP, from a backup store, or from a surviving member.
 
     With --from-cluster and --to, no FaunaCluster or FaunaBackup has to exist.

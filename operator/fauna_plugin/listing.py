@@ -41,7 +41,7 @@ MEMBER_IMAGE_FLAG = "--member-image="
     help="Give up after this long.",
 )
 @click.pass_obj
-def backups(kubectl: Kubectl, name: str, output: str, timeout_s: int, **options: str) -> None:
+def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **options: str) -> None:
     """List the backups in a store and the times that can be restored.
 
     With a name, lists only that cluster. No FaunaCluster or FaunaBackup has to exist. The store is

@@ -2,6 +2,7 @@
 
 import json
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,10 +10,11 @@ import pytest
 from devcluster import deploy
 from devcluster.api import Json
 from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_client import Client
-from support.e2e.backups import backup_env, storage_spec, take_retained_backup
+from support.e2e.backups import TIMEOUT_S, backup_env, storage_spec, take_retained_backup
 from support.e2e.terminal import Terminal
 
 pytestmark = pytest.mark.e2e
@@ -38,6 +40,12 @@ def recreate_pvc(database: Database, name: str) -> None:
     uid = api.create(claims, as_restored(claim))["metadata"]["uid"]
     api.merge(volume, {"spec": {"claimRef": {"uid": uid, "resourceVersion": None}}})
     api.merge(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+
+
+def has_own_status(kubernetes: Cluster, path: str, cluster_id: str) -> bool:
+    item = kubernetes.api.get(path)
+    found = [item["status"].get(key) for key in ("observedUID", "clusterID")]
+    return [item["metadata"]["uid"], cluster_id] == found
 
 
 def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
@@ -90,3 +98,10 @@ def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path)
         assert all(taken[key] == restored[key] for key in ("uri", "stateHash", "completedAt"))
         uri = env.status(take_retained_backup(env, "copy"))["uri"]
         assert f"/{status['backupSubpath']}/{cluster_id}/" in uri
+
+        # A status that a restore tool has brought along is discarded and rebuilt.
+        for path in (database.path, env.path("faunabackups", backup)):
+            restored = kubernetes.api.merge(f"{path}/status", {"status": {"observedUID": "other"}})
+            is_rebuilt = partial(has_own_status, kubernetes, path, restored["status"]["clusterID"])
+            wait_for(f"the status of {path}", is_rebuilt, seconds_max=TIMEOUT_S)
+        assert status["backupSubpath"] == database.status()["backupSubpath"]

@@ -2,12 +2,12 @@
 
 import json
 import re
+from datetime import datetime
 from pathlib import Path
 
 import pytest
 
 from devcluster import deploy
-from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
@@ -29,7 +29,7 @@ def query(database: Database, text: str) -> tuple[object, int]:
     """Return a query's result and its transaction time in microseconds since 1970."""
     with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
         result = client.run(fql(text))
-        return result.data, result.txn_ts
+        return result.value, result.txn_ts
 
 
 def write_and_archive(env: BackupEnv, *numbers: int) -> list[int]:
@@ -56,6 +56,18 @@ def lose_every_volume(env: BackupEnv) -> None:
     assert re.search(f"Warning +AutoRestoreFinished .*{re.escape(point)}", events)
 
 
+def delete_everything(env: BackupEnv) -> str:
+    """Delete the cluster's objects but no backup data, and return the ID of the base backup."""
+    api, delete = env.cluster.api, ("delete", "-n", env.namespace)
+    [base] = api.items(f"{env.path('faunabackups')}?labelSelector=fauna.dev/component=base-backup")
+    name = base["metadata"]["name"]
+    backup_id: str = env.await_phase(name, "Completed")["backupID"]
+    api.merge(env.path("faunabackups", name), {"metadata": {"finalizers": None}})
+    env.cluster.kubectl(*delete, "faunacluster,faunabackup,faunarestore", "--all")
+    env.cluster.kubectl(*delete, "pvc,configmap,secret", "-l", "fauna.dev/cluster=orders")
+    return backup_id
+
+
 def test_cluster_is_recovered_from_its_bucket(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
@@ -77,30 +89,21 @@ def test_cluster_is_recovered_from_its_bucket(
         target_ts, last_ts = write_and_archive(env, 2, 3)
 
         # Only the bucket and its credentials are left.
-        doomed = "faunacluster,faunabackup,faunarestore,pvc,configmap,secret"
-        selector = "fauna.dev/cluster=orders"
-        [base] = [each for each in kubernetes.api.items(env.path("faunabackups")) if is_base(each)]
-        kubernetes.api.merge(
-            env.path("faunabackups", base["metadata"]["name"]), {"metadata": {"finalizers": None}}
-        )
-        kubernetes.kubectl("delete", "-n", namespace, "faunacluster,faunabackup", "--all")
-        kubernetes.kubectl("delete", "-n", namespace, doomed, "-l", selector)
+        base_backup_id = delete_everything(env)
 
         code, listing = terminal.run(LIST.replace(DOCUMENTED_STORE, server.url(BUCKET)))
         rows = [line.split() for line in listing.splitlines()]
         name, ids = f"{namespace}/orders", f"{first['clusterID']}/2"
         assert (0, [name, first["backupID"]], first["size"]) == (code, rows[1][:2], rows[1][3])
-        assert [name, "latest", ids] == [rows[-1][0], *rows[-1][3:]]
-        assert rows[-1][2].startswith(format_target_time(last_ts)[:19])
+        [latest] = [row for row in rows if "latest" in row]
+        assert [name, "latest", ids] == [latest[0], *latest[3:]]
+        times = (latest[1], format_target_time(target_ts), format_target_time(last_ts), latest[2])
+        assert sorted(map(datetime.fromisoformat, times)) == [*map(datetime.fromisoformat, times)]
 
         # The target time is in the incarnation that the in-place restore has just started.
         manifest = deploy.manifest(kubernetes, replicas=1, backup={"storage": backup["storage"]})
         (tmp_path / "orders.json").write_text(json.dumps(manifest))
         command = RESTORE.replace("orders.yaml", f"{tmp_path}/orders.json")
         code, output = terminal.run(f"{command} --target-time {format_target_time(target_ts)}")
-        assert (0, True) == (code, f"from backup {base['status']['backupID']}" in output)
-        assert [1, 2] == query(database, "T.all().map(.n).toArray().order()")[0]
-
-
-def is_base(backup: Json) -> bool:
-    return bool(backup["metadata"]["name"].endswith("-base"))
+        assert (0, True) == (code, f"from backup {base_backup_id}" in output)
+        assert [1, 2] == query(database, "T.all().order(.n).map(.n).toArray()")[0]

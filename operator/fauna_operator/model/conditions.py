@@ -8,6 +8,15 @@ from fauna_operator.model.dates import iso
 ConditionState = tuple[str, str, str]  # status ("True", "False" or "Unknown"), reason, message
 
 
+def has_foreign_status(resource: Mapping[str, Any]) -> bool:
+    """Return whether a resource's status was written for another UID, and then restored onto it.
+
+    Such a status describes the original, which may still exist. Nothing must act on it.
+    """
+    observed_uid = (resource.get("status") or {}).get("observedUID")
+    return bool(observed_uid) and observed_uid != resource["metadata"]["uid"]
+
+
 def conditions(
     states: Mapping[str, ConditionState],
     previous: Iterable[Mapping[str, Any]],

@@ -19,6 +19,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.restores import COMPLETED, PENDING
+from fauna_operator.render import names
+from fauna_operator.render.restores import is_automatic
 
 Key = tuple[str, str]  # namespace, name
 Object = Mapping[str, Any]
@@ -115,6 +118,7 @@ class Metrics:
         yield from self._reconciles()
         yield from self._clusters()
         yield from self._backups()
+        yield from self._auto_restores()
         yield self._schedules()
         yield self._databases()
 
@@ -198,6 +202,38 @@ class Metrics:
             for key, timestamp in newest.items():
                 family.add_metric(key, timestamp)
             yield family
+
+    def _auto_restores(self) -> Iterator[Metric]:
+        """Yield the state and the data loss of each cluster's latest automatic restore."""
+        started = _family(
+            "auto_restore_start_timestamp_seconds",
+            "Unix time at which the latest automatic restore was created, with its current phase.",
+            (*RESOURCE_LABELS, "phase"),
+        )
+        point = _family(
+            "auto_restore_point_timestamp_seconds",
+            "Unix time of the last transaction that the latest automatic restore recovered.",
+            RESOURCE_LABELS,
+        )
+        lost = _family(
+            "auto_restore_lost_entries",
+            "Lower bound on the number of log entries that the latest automatic restore lost.",
+            RESOURCE_LABELS,
+        )
+        restores = filter(is_automatic, map(dict, self._resources.get("FaunaRestore", {}).values()))
+        latest = {
+            (item["metadata"]["namespace"], item["metadata"]["labels"][names.CLUSTER]): item
+            for item in sorted(restores, key=lambda item: item["metadata"]["creationTimestamp"])
+            if names.CLUSTER in item["metadata"]["labels"]
+        }
+        for key, item in latest.items():
+            status, created = item.get("status") or {}, item["metadata"]["creationTimestamp"]
+            started.add_metric((*key, status.get("phase", PENDING)), epoch(created))
+            if status.get("phase") == COMPLETED and status.get("restoredTime"):
+                point.add_metric(key, epoch(status["restoredTime"]))
+            if status.get("phase") == COMPLETED and status.get("minimumDataLoss"):
+                lost.add_metric(key, status["minimumDataLoss"]["entries"])
+        yield from (started, point, lost)
 
     def _schedules(self) -> Metric:
         blocked = _family(

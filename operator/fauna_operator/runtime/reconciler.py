@@ -7,8 +7,9 @@ current state, the pure function `plan` decides what to do, and `act` writes to 
 
 from abc import ABC, abstractmethod
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.model import Blocked
+from fauna_operator.model.conditions import has_foreign_status
 
 Key = tuple[str, str]  # namespace, name
 
@@ -50,6 +51,16 @@ class Reconciler(ABC):
 
     async def close(self) -> None:  # noqa: B027 - optional hook
         """Release per-object state when the loop stops. The default is a no-op."""
+
+    async def _read(self, kind: str) -> Object | None:
+        """Return the reconciler's object, after clearing a status that belongs to another UID.
+
+        The clearing is a write of its own, because the CRDs forbid changing some fields once set.
+        """
+        resource = await self._kube.get(kind, self._namespace, self._name)
+        if resource is not None and has_foreign_status(resource):
+            return await self._kube.replace_status({**resource, "status": {}})
+        return resource
 
     def _repeat_backoff_s(self, plan: object) -> float:
         """Return 0 for a new plan, and a growing delay while the same plan repeats.

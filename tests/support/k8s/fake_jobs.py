@@ -14,6 +14,7 @@ import msgspec
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.backup.model import FINALIZER
 from fauna_operator.errors import Refused, Stale
+from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer
@@ -80,7 +81,7 @@ class BackupEnvironment(FaultyApiServer):
             raise Stale(f"{key} is gone")
         self._check_preconditions(live, resource["metadata"])
         old, new = live.get("status", {}), resource["status"]
-        if old.get("completedAt"):
+        if old.get("completedAt") and not has_foreign_status(live):
             frozen_fields = {k: v for k, v in old.items() if k not in ("phase", "conditions")}
             self._check_invariant(
                 frozen_fields.items() <= new.items(), "the status of a finished backup was changed"

@@ -70,6 +70,7 @@ class RestoreEnvironment(ClusterEnvironment):
     latest_writer: int = 0  # the latest incarnation that acknowledged a write
     seconds: float = 0.0
     newest_backup: str = "b1"  # the backup that a Job selects
+    newest_subfolder: str = ""  # the folder of the store in which it finds that backup
     job_fails: bool = False
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
@@ -88,6 +89,7 @@ class RestoreEnvironment(ClusterEnvironment):
                 "state_hash": "ab",
                 "from_cluster_id": "ab" * 16,
                 "backup_id": self.newest_backup,
+                "subfolder": self.newest_subfolder,
             }
             text = msgspec.json.encode(self.inspections.get(selector.partition("=")[2], restored))
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}

@@ -43,8 +43,15 @@ elif args[0] == "get" and args[-1] == "wide":
     print(end="" if store.get("empty") else "NAME PHASE\\n")
 elif args[0] == "get":
     print(json.dumps({{"items": [v for k, v in store.items() if k.startswith(args[1] + "/")]}}))
+elif args[0] == "patch":
+    print(open(args[-1]).read())
+elif args[0] == "delete":
+    pass
 elif args[0] == "create":
     created = json.load(sys.stdin)
+    if created["kind"] == "Pod":
+        created["metadata"]["name"] = "listing"
+        store["pod/listing"] = {{**created, "status": store["pod_status"]}}
     plural = created["kind"].lower() + "s.fauna.dev"
     store[plural + "/" + created["metadata"]["name"]] = {{**created, "status": store["outcome"]}}
     json.dump(store, open({store!r}, "w"))
@@ -55,7 +62,7 @@ elif args[0] == "port-forward":
 elif args[0] in ("patch", "label", "annotate", "delete"):
     pass
 elif args[0] == "logs":
-    print("[pod/orders-1] line")
+    print(store.get("log", "[pod/orders-1] line"))
 else:
     sys.exit("error: the fake kubectl does not support this command")
 """
@@ -286,7 +293,13 @@ def test_restore_to_new_cluster_copies_spec_without_deletion_protection(plugin: 
     ("args", "message"),
     [
         (["b-1"], "exactly one of --in-place and --to"),
-        (["--to", "copy"], "exactly one of BACKUP and --survivor"),
+        (["--to", "copy"], "exactly one of BACKUP, --from-cluster and --survivor"),
+        (["b", "--to", "c", "--no-safety-backup"], "--no-safety-backup requires --in-place"),
+        (["b", "--to", "c", "--store", "s3://b"], "--store requires --from-cluster"),
+        (["b", "--to", "c", "--target-time", "noon"], "must be latest or like"),
+        (["--from-cluster", "a", "--to", "c", "--store", "/dir"], "--store must be s3://"),
+        (["--from-cluster", "a", "--to", "c", "--store", "az://c"], "append ?account=NAME"),
+        (["--from-cluster", "a", "--to", "c", "--store", "gs://b?x=1"], "unknown option x"),
         (["--survivor", "auto", "--to", "copy"], "--survivor requires --in-place"),
         (
             ["b", "--to", "c", "--target-index", "7", "--target-time", "x"],
@@ -304,6 +317,124 @@ def test_invalid_restore_options_exit_with_2_without_calling_kubectl(
     result = plugin.run("restore", *args)
     assert (2, True) == (result.exit_code, message in result.output)
     assert not (plugin.folder / "calls").exists()
+
+
+STORAGE = {"s3": {"bucket": "backups", "credentials": {"secretName": "s3"}}}
+WITH_STORAGE = {**CLUSTER, "spec": {**CLUSTER["spec"], "backup": {"storage": STORAGE}}}
+LEFT_BEHIND = {"spec": {"clusterRef": {"name": "gone"}}, "status": {"storage": STORAGE}}
+
+
+def test_restore_from_store_needs_no_cluster(plugin: Plugin) -> None:
+    source = {"backupID": "b-1", "clusterID": "ab"}
+    outcome = {"phase": "Completed", "restoredTime": "T", "source": source, "warnings": ["a gap"]}
+    plugin.put(outcome=outcome)
+    store = ("--store", "s3://b/p/?endpoint=https://h&path_style=true", "--credentials", "s3")
+    arguments = ("restore", "--from-cluster", "shop/gone", "--to", "new", *store)
+    assert "pass its manifest with -f FILE, or pass --size" in str(plugin.run(*arguments).exception)
+
+    result = plugin.run(*arguments, "--endpoint-ca", "ca", "--size", "2Gi", "--replicas", "1")
+
+    assert "restore point: T, from backup b-1 of cluster ab\nwarning: a gap\n" in result.output
+    spec = plugin.created("faunarestores")["spec"]
+    s3 = {"bucket": "b", "prefix": "p", "endpoint": "https://h", "forcePathStyle": True}
+    s3 |= {"credentials": {"secretName": "s3"}, "endpointCA": {"name": "ca", "key": "ca.crt"}}
+    assert {"external": {"storage": {"s3": s3}, "clusterName": "shop/gone"}} == spec["source"]
+    assert {"storage": {"size": "2Gi"}, "replicas": 1} == spec["target"]["newCluster"]["spec"]
+    assert matches_schema({"spec": spec}, schema("restore"))
+
+
+def test_restore_takes_store_and_spec_from_a_manifest(plugin: Plugin) -> None:
+    """The manifest's own restore is replaced, and its other documents are ignored."""
+    bootstrap = {"restore": {"backupID": "old"}, "discardVolumes": ["ab"]}
+    cluster = {**WITH_STORAGE, "spec": {**WITH_STORAGE["spec"], "bootstrap": bootstrap}}
+    path = plugin.folder / "manifest"
+    path.write_text(f"{json.dumps({'kind': 'Secret'})}\n{json.dumps(cluster)}")
+
+    plugin.run("restore", "--from-cluster=gone", "--to=gone", "--target-time=latest", f"-f{path}")
+
+    spec = plugin.created("faunarestores")["spec"]
+    external = {"storage": STORAGE, "clusterName": "gone"}
+    assert {"external": external, "targetTime": "latest"} == spec["source"]
+    expected = {**WITH_STORAGE["spec"], "bootstrap": {"discardVolumes": ["ab"]}}
+    assert expected == spec["target"]["newCluster"]["spec"]
+
+
+def test_backup_of_a_deleted_cluster_is_restored_with_a_size(plugin: Plugin) -> None:
+    plugin.put(**{"faunabackups.fauna.dev/b-1": LEFT_BEHIND})
+
+    assert 0 == plugin.run("restore", "b-1", "--to", "gone", "--size", "1Gi").exit_code
+
+
+def test_in_place_restore_of_a_copy_uses_its_subfolder_and_can_skip_the_safety_backup(
+    plugin: Plugin,
+) -> None:
+    copy = {**WITH_STORAGE, "status": {"backupSubpath": "copy-1"}}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": copy})
+
+    plugin.run("restore", "--from-cluster", "orders", "--in-place", "orders", "--no-safety-backup")
+
+    spec = plugin.created("faunarestores")["spec"]
+    assert "copy-1" == spec["source"]["external"]["storage"]["s3"]["prefix"]
+    assert {"clusterName": "orders", "safetyBackup": False} == spec["target"]["inPlace"]
+
+
+def container_state(**state: Object) -> Object:
+    return {"containerStatuses": [{"name": "faunadb", "state": state}]}
+
+
+@pytest.fixture
+def store(plugin: Plugin) -> Plugin:
+    """A namespace with an operator, credentials, and a FaunaBackup of a deleted cluster."""
+    operator = {"spec": {"containers": [{"args": ["--member-image=registry:5000/faunadb:1"]}]}}
+    objects = {"pods/operator": operator, "secret/s3": {}, "faunabackups.fauna.dev/b": LEFT_BEHIND}
+    plugin.put(**objects, pod_status=container_state(terminated={"exitCode": 0}))
+    return plugin
+
+
+@pytest.mark.parametrize(("output", "line"), [("table", "CLUSTER"), ("json", '{"timelines": []}')])
+def test_backups_prints_the_listing_of_a_temporary_pod(
+    store: Plugin, output: str, line: str
+) -> None:
+    store.put(log=f'{{"event": "progress"}}\n{line}')
+
+    assert f"{line}\n" == store.run("backups", "gone", "-o", output).output
+
+    [container] = store.created("pod/")["spec"]["containers"]
+    assert "registry:5000/faunadb:1" == container["image"]
+    assert ["list-backups", "--store=s3://backups", "gone"] == [
+        container["args"][at] for at in (0, 1, -1)
+    ]
+    assert ["delete", "pod", "listing"] == store.kubectl_calls()[-1][:3]
+
+
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [
+        ({"terminated": {"exitCode": 74, "message": '{"detail": "HTTP 403"}'}}, ": HTTP 403"),
+        ({"waiting": {"reason": "ErrImagePull"}}, "ImagePullBackOff registry:5000/faunadb:1"),
+    ],
+)
+def test_backups_reports_why_its_pod_failed_and_deletes_it(
+    store: Plugin, state: Object, message: str
+) -> None:
+    store.put(pod_status=container_state(**state))
+
+    assert message in str(store.run("backups").exception)
+    assert "delete" == store.kubectl_calls()[-1][0]
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
+    [
+        (["unknown"], "pass --store URL and --credentials SECRET"),
+        (["--store", "gs://b", "--credentials", "typo"], "Secret typo not found"),
+    ],
+)
+def test_backups_creates_no_pod_without_a_usable_store(
+    store: Plugin, args: list[str], message: str
+) -> None:
+    assert message in str(store.run("backups", *args).exception)
+    assert not [each for each in store.kubectl_calls() if "create" in each]
 
 
 def test_transfer_leader_skips_current_leader_and_rejects_non_voter(plugin: Plugin) -> None:

@@ -14,6 +14,7 @@ from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.model import Certificate, Desired
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.render import names
 
 
 async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Observation:
@@ -37,6 +38,7 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
         ca_fingerprint=_fingerprint(ca.result()),
         certificate=_parse_certificate(tls.result()),
         archiver=deployment,
+        foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
         members_stopped=bool(find_condition(resource.get("status") or {}, "Hibernated", "True")),
         backups=tuple(
@@ -65,6 +67,15 @@ def _if_owned(deployment: Object | None, desired: Desired) -> Object | None:
         return None
     owners = deployment["metadata"].get("ownerReferences") or ()
     return deployment if any(owner["uid"] == desired.uid for owner in owners) else None
+
+
+def _if_foreign(deployment: Object | None, desired: Desired) -> Object | None:
+    """Return the Deployment if an operator rendered it as an archiver for another FaunaCluster."""
+    if deployment is None or _if_owned(deployment, desired) is not None:
+        return None
+    metadata = deployment["metadata"]
+    is_archiver = (metadata.get("labels") or {}).get(names.COMPONENT) == "archive"
+    return deployment if is_archiver and "deletionTimestamp" not in metadata else None
 
 
 def _fingerprint(secret: Object | None) -> str | None:

@@ -51,6 +51,8 @@ class Observation(msgspec.Struct, frozen=True):
     certificate: Certificate | None = None
     backups: tuple[BackupSummary, ...] = ()
     archiver: Manifest | None = None  # the archiver's Deployment
+    # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
+    foreign_archiver: Manifest | None = None
     archiver_problem: Problem | None = None  # why the archiver is not running
     members_stopped: bool = False  # the cluster's Hibernated condition is true
 
@@ -81,6 +83,8 @@ Action = IssueBackupCertificate | Apply | Delete
 def plan(observed: Observation, now: float) -> tuple[Action, ...]:
     """Return the next actions: first a valid certificate, then the archiver. `now` is Unix time."""
     source, certificate = observed.source, observed.certificate
+    if observed.foreign_archiver is not None:
+        return _delete(observed.foreign_archiver, "it writes to another cluster's archive")
     if not observed.uses_backups or observed.ca_fingerprint is None or not source.cluster_id:
         return ()
     valid = (

@@ -24,7 +24,7 @@ from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
-from fauna_operator.model.conditions import find_condition, has_quorum
+from fauna_operator.model.conditions import find_condition, has_foreign_status, has_quorum
 from fauna_operator.model.containers import termination
 from fauna_operator.render import names
 from fauna_operator.render.customize import pod_template, template_error
@@ -97,6 +97,8 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
     """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
     if cluster is None or "deletionTimestamp" in cluster["metadata"]:
         return None
+    if has_foreign_status(cluster):  # the cluster controller is about to clear it
+        cluster = {**cluster, "status": {}}
     desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
     image, scheduling = desired.spec.image, desired.spec.scheduling
     members = status.get("members") or ()

@@ -14,6 +14,7 @@ from fauna_operator.controllers.backup.act import Actor
 from fauna_operator.controllers.backup.model import KIND, Backup
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.runtime.reconciler import Key, Reconciler
 
 log = logging.getLogger(__name__)
@@ -51,7 +52,7 @@ class BackupReconciler(Reconciler):
 
         Returns None if the backup is gone or finished, so retained backups cause no polling.
         """
-        resource = await self._kube.get(KIND, self._namespace, self._name)
+        resource = await self._read(KIND)
         if resource is None or is_finished(resource):
             return None
         backup = Backup.from_resource(resource)
@@ -71,4 +72,8 @@ class BackupReconciler(Reconciler):
 def is_finished(resource: Object) -> bool:
     """Return whether a FaunaBackup has completed or failed, and is not being deleted."""
     ended = bool((resource.get("status") or {}).get("completedAt"))
-    return ended and "deletionTimestamp" not in resource["metadata"]
+    return (
+        ended
+        and not has_foreign_status(resource)
+        and "deletionTimestamp" not in resource["metadata"]
+    )

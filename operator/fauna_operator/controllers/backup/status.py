@@ -40,6 +40,7 @@ def status(
     return {
         **fields,
         "observedGeneration": backup.generation,
+        "observedUID": backup.uid,
         "phase": DELETING if backup.deleted is not None and backup.has_finalizer else record.phase,
         "conditions": conditions(states, before.get("conditions", ()), backup.generation, now),
     }

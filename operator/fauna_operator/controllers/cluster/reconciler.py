@@ -96,7 +96,7 @@ class ClusterReconciler(Reconciler):
         if requeue_after_s is not None:
             return requeue_after_s
         self._cached = None
-        resource = await self._kube.get("FaunaCluster", self._namespace, self._name)
+        resource = await self._read("FaunaCluster")
         if resource is None:
             return None
         desired = Desired.from_resource(resource)

@@ -45,6 +45,7 @@ def status(
     return {
         **(msgspec.to_builtins(identity) if identity is not None else {}),
         "observedGeneration": desired.generation,
+        "observedUID": desired.uid,
         "phase": phase(desired, states),
         "image": desired.spec.image.reference,
         "selector": f"{CLUSTER}={desired.name},{COMPONENT}=member",

@@ -194,7 +194,8 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     if not result.get("backup_id"):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
         return _update_status(request, now, phase=FAILED, message=why)
-    selected = ExternalBackup(source.storage, result["from_cluster_id"], result["backup_id"])
+    storage = source.storage.below(result.get("subfolder", ""))
+    selected = ExternalBackup(storage, result["from_cluster_id"], result["backup_id"])
     return _update_status(
         request,
         now,

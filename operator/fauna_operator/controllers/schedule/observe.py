@@ -37,7 +37,8 @@ async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[Sche
 def _parse_backup(item: Object) -> ScheduledBackup:
     metadata, record = item["metadata"], Backup.from_resource(item).record
     minute = metadata["name"].rpartition("-")[2]
-    created = epoch(metadata["creationTimestamp"])
+    # The record keeps its time when the resource is created again.
+    created = epoch(record.started_at or metadata["creationTimestamp"])
     return ScheduledBackup(
         name=metadata["name"],
         uid=metadata["uid"],

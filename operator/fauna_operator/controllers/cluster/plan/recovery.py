@@ -351,7 +351,7 @@ def _loss_report(request: RestoreRequest) -> str:
         return ""
     point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
     text = f"; restored to {point}, and any later writes are lost"
-    if loss is not None:
+    if loss is not None and loss.entries:
         text += f" (at least {loss.entries} log entries, as observed at {loss.observed_at})"
     return "; ".join((text, *status.warnings))
 

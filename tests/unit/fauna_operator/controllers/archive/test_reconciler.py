@@ -214,3 +214,28 @@ def test_archiver_stops_after_the_members_in_hibernation_and_starts_again() -> N
 def condition(env: BackupEnvironment, kind: str) -> str:
     entries = env.objects["FaunaCluster", CLUSTER]["status"]["conditions"]
     return next((entry["status"] for entry in entries if entry["type"] == kind), "")
+
+
+def test_copy_with_a_restored_status_runs_no_archiver_on_the_original_archive() -> None:
+    """A restore tool has re-created the FaunaCluster with its status, and the Deployment."""
+    env, key = with_ca(new_environment()), ("Deployment", f"{CLUSTER}-archive")
+    original = env.objects["FaunaCluster", CLUSTER]
+    original["spec"]["backup"]["archive"] = {"enabled": True}
+    original["status"]["observedUID"] = original["metadata"]["uid"]
+    for _ in range(2):
+        reconcile(env)
+    del env.objects[key]["metadata"]["ownerReferences"]
+    uid = env.put(env.objects["FaunaCluster", CLUSTER])["metadata"]["uid"]
+
+    for _ in range(3):
+        reconcile(env)
+        assert key not in env.objects
+
+    env.objects["FaunaCluster", CLUSTER]["status"] |= {
+        "observedUID": uid,
+        "backupSubpath": "copy-1",
+    }
+    for _ in range(2):
+        reconcile(env)
+    (container,) = env.objects[key]["spec"]["template"]["spec"]["containers"]
+    assert any(each.startswith("--store=s3://backups/copy-1") for each in container["args"])

@@ -476,3 +476,26 @@ def test_backup_of_a_copy_with_its_own_storage_goes_to_the_subfolder() -> None:
     run(env)
 
     assert env.status("one")["uri"].startswith(f"s3://other/copy-1/{CLUSTER_ID}/")
+
+
+@pytest.mark.parametrize("finished", [False, True])
+def test_backup_with_a_restored_status_never_touches_the_data_of_the_original(
+    finished: bool,
+) -> None:
+    """The cluster has its original's status too, until it has adopted the copied volumes."""
+    env = with_backup(new_environment())
+    run(env)
+    restored, cluster = env.objects["FaunaBackup", "one"], env.objects["FaunaCluster", CLUSTER]
+    if not finished:
+        del restored["metadata"]["annotations"], restored["status"]["completedAt"]
+    cluster["status"]["observedUID"] = "the original"
+    env.put(restored)
+    env.step()
+    env.log.clear()
+
+    run(env)
+    env.remove("FaunaBackup", "one")
+    run(env)
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert not [line for line in env.log if line.startswith("create Job")]

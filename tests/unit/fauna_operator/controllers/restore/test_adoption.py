@@ -154,8 +154,11 @@ def copies(what: str) -> RestoreEnvironment:
     spec = {"bootstrap": FROM_BACKUP, "backup": {"storage": {"s3": {"bucket": "b"}}}}
     env = ready_cluster(**spec)
     disk(env, 2).last += 10
-    if what == "namespace":
+    if what.startswith("namespace"):
+        original = status(env)
         restore_namespace(env)
+        if what == "namespace with status":
+            env.objects[names.KIND, NAME]["status"] = original
         return env
     for key in list(env.objects):
         if key[0] == PVC:
@@ -169,7 +172,10 @@ def copies(what: str) -> RestoreEnvironment:
     return env
 
 
-@pytest.mark.parametrize("what", ["namespace", "PVCs", "bare snapshots", "under a living cluster"])
+@pytest.mark.parametrize(
+    "what",
+    ["namespace", "namespace with status", "PVCs", "bare snapshots", "under a living cluster"],
+)
 def test_copies_start_new_incarnation_from_most_complete_one(what: str) -> None:
     env = copies(what)
     cluster_id, original = disk(env, 2).cluster_id, copy.deepcopy(env.groups[1])
@@ -191,6 +197,35 @@ def test_copies_start_new_incarnation_from_most_complete_one(what: str) -> None:
 
     assert (READY, 2) == (conditions(env)["Ready"], status(env)["incarnation"])
     assert storage.location.endswith(status(env)["backupSubpath"])
+
+
+def test_automatic_restore_of_a_copy_reads_its_own_subfolder() -> None:
+    env = copies("PVCs")
+    run(env)
+    env.objects[names.KIND, NAME]["spec"]["backup"]["autoRestore"] = {"enabled": True}
+    for member_id in voters(env):
+        env.destroy_volume(member_id)
+    for _ in range(3):
+        run(env)
+
+    [name] = env.restores()
+    source = env.objects[RESTORE, name]["spec"]["source"]["external"]
+    assert status(env)["backupSubpath"] == source["storage"]["s3"]["prefix"]
+    assert 2 == source["incarnation"]
+
+
+def test_restored_status_without_volumes_never_continues_the_original() -> None:
+    """Otherwise the automatic restore would start a new incarnation in the original's archive."""
+    backup = {"storage": {"s3": {"bucket": "b"}}, "autoRestore": {"enabled": True}}
+    original, env = ready_cluster(replicas=1, backup=backup), RestoreEnvironment()
+    metadata = {"name": NAME, "namespace": NAMESPACE}
+    env.put({**resource(replicas=1, backup=backup), "metadata": metadata})
+    env.objects[names.KIND, NAME]["status"] = {**status(original), "observedUID": "the original"}
+
+    run(env)
+
+    assert (READY, {}) == (conditions(env)["Ready"], env.restores())
+    assert status(original)["clusterID"] != status(env)["clusterID"]
 
 
 def test_adoption_of_copies_survives_a_crash_at_any_write() -> None:

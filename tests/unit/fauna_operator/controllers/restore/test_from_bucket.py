@@ -12,6 +12,7 @@ from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
 from fauna_operator.render import names
 from fauna_operator.render.stores import store_access
+from fauna_operator.runtime.metrics import Metrics
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
 from support.k8s.fake_restore import (
     AUTO,
@@ -78,6 +79,16 @@ def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
     assert f"{NAMESPACE}/{NAME}" == job_flags(env, "back-validate")["--from-cluster"]
     flags = job_flags(env, "back-restore")
     assert ("b1", str(RESTORED_LAST)) == (flags["--backup-id"], flags["--target-index"])
+
+
+def test_restore_job_reads_the_subfolder_in_which_the_backup_was_found() -> None:
+    env = ready_cluster()
+    env.newest_subfolder = "copy-1"
+    env.request_restore({"external": {"storage": STORAGE}}, "back", safetyBackup=False)
+    run(env)
+
+    stores = [job_flags(env, f"back-{step}")["--store"] for step in ("validate", "restore")]
+    assert ["file:///backups", "file:///backups/copy-1"] == stores
 
 
 def test_new_cluster_is_created_with_the_selected_point() -> None:
@@ -167,6 +178,13 @@ def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
     assert (status["clusterID"], "1") == (flags["--from-cluster-id"], flags["--from-incarnation"])
     message = restore_status(env, name)["message"]
     assert f"(entry {RESTORED_LAST}), and any later writes are lost (at least" in message
+    metrics = Metrics()
+    metrics.record_list("FaunaRestore", NAMESPACE, of_kind(env, "FaunaRestore"))
+    labels, lost = f'name="{NAME}",namespace="{NAMESPACE}"', restore_status(env, name)
+    exported = metrics.text().decode()
+    assert f'fauna_auto_restore_start_timestamp_seconds{{{labels},phase="Completed"}}' in exported
+    assert f"fauna_auto_restore_point_timestamp_seconds{{{labels}}}" in exported
+    assert f"_lost_entries{{{labels}}} {lost['minimumDataLoss']['entries']}.0" in exported
 
 
 def volume(env: RestoreEnvironment, member_id: int, policy: str) -> None:

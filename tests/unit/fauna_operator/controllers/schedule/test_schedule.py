@@ -21,7 +21,7 @@ from fauna_operator.errors import OperatorError
 from fauna_operator.model.dates import iso
 from fauna_operator.render import names
 from support.k8s.api_faults import Crash
-from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, new_environment
+from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, backup, new_environment
 
 HOUR = 3_600.0
 DAY = 86_400.0
@@ -396,3 +396,41 @@ def test_invalid_schedule_is_reported_in_condition() -> None:
     assert ("Stalled", "True") == (stalled["type"], stalled["status"])
     assert ("False", "InvalidSchedule") == (condition["status"], condition["reason"])
     assert "Mars/Olympus" in condition["message"]
+
+
+@pytest.mark.parametrize("with_backups", [False, True], ids=["schedule", "namespace"])
+def test_recreated_schedule_repeats_no_run_and_expires_its_earlier_backups(
+    with_backups: bool,
+) -> None:
+    """It is created again with a new UID and no status, within the deadline of its last run."""
+    env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 2})
+    scenario = Scenario(env)
+    asyncio.run(scenario.advance(2 * HOUR + 600))
+    kinds = ("FaunaScheduledBackup", "FaunaBackup") if with_backups else ("FaunaScheduledBackup",)
+    for key in [key for key in env.objects if key[0] in kinds]:
+        env.put({k: v for k, v in env.objects[key].items() if k != "status"})
+    scenario.restart()
+
+    asyncio.run(scenario.advance(600))
+    assert backup_names(0, 1, 2) == scenario.created()
+    assert (iso(START + 2 * HOUR), 0) == tuple(
+        scenario.status()[key] for key in ("lastScheduleTime", "missedRuns")
+    )
+    asyncio.run(scenario.advance(2 * HOUR))
+
+    assert backup_names(0, 1, 2, 3, 4) == scenario.created()
+    assert backup_names(3, 4) == sorted(scenario.backups())
+    assert backup_names(3, 4) == sorted(each.rpartition("-")[0] for each in env.store)
+
+
+def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
+    env = with_schedule(new_environment(), retention={"keepLast": 2})
+    labels = {names.CLUSTER: CLUSTER, names.COMPONENT: names.BASE_BACKUP}
+    env.put({**backup(), "metadata": {"name": "old-base", "labels": labels}})
+    scenario = Scenario(env)
+    asyncio.run(scenario.advance(HOUR + 600))
+    env.put({k: v for k, v in env.objects["FaunaBackup", "old-base"].items() if k != "status"})
+
+    asyncio.run(scenario.advance(HOUR))
+
+    assert backup_names(1, 2) == sorted(scenario.backups())
