@@ -192,6 +192,27 @@ MUTATIONS = (
         test=f"{BOUNDED}::test_document_written_during_worker_scan_is_found",
     ),
     Mutation(
+        name="dead range from a worker hides staged writes",
+        file="store/overlay.py",
+        old="        if self._staged_count:\n",
+        new="        if False:\n",
+        test=f"{BOUNDED}::test_dead_range_does_not_hide_staged_writes",
+    ),
+    Mutation(
+        name="read overtakes a staged transaction",
+        file="node/leader.py",
+        old="        if self._is_staging:\n            self._held.append(partial(self.read_point",
+        new="        if False:\n            self._held.append(partial(self.read_point",
+        test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
+    ),
+    Mutation(
+        name="write overtakes a staged transaction",
+        file="node/leader.py",
+        old="elif not self._has_lease or self._is_staging:",
+        new="elif not self._has_lease:",
+        test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
+    ),
+    Mutation(
         name="unproven read runs in a worker that discards its writes",
         file="node/applied_state.py",
         old="if self._is_read_only_at(query, ts):",

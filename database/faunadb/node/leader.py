@@ -11,6 +11,9 @@ it is evaluated again on a conflict, by default up to five times in total.
            │              └─ effects ───────► log entry ──► response after commit
            └─ over budget ── worker ── conflict check ──► log entry
 
+A transaction with many writes is added to the tip in steps, so that heartbeats continue (safety
+rule 29). Its timestamp is already issued, so everything that needs a later one is held until then.
+
 The safety rules are listed in `docs/internals/safety.md`.
 
 Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to Raft.
@@ -18,7 +21,7 @@ Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to R
 Note: `Leader.last` includes the payloads of the current batch, which are not in the log yet.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Protocol
 
@@ -57,7 +60,7 @@ from faunadb.node.routing.router import Done, NotLeader
 from faunadb.node.run_queue import Work
 from faunadb.ports import Clock, Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
-from faunadb.store.effects import Effects
+from faunadb.store.effects import PART_PAIRS_MAX, Effects, Writes
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 from faunadb.store.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 
@@ -161,8 +164,15 @@ class Tip(Protocol):
         """Return whether no entry appended since the evaluation conflicts with what it read."""
         ...
 
-    def seal(self, evaluated: Evaluated, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
+    def seal(self, evaluated: Evaluated, ts: int) -> Writes:
         """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
+        ...
+
+    def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        """Yield the result of `seal` in parts, and add each part to the tip.
+
+        The tip must not be read again until the transaction has been appended.
+        """
         ...
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
@@ -225,7 +235,7 @@ class Leader:
 
     `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
     uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
-    `run` runs work now or in a later batch.
+    `run` runs work now or in a later batch, and `defer` always queues it.
     """
 
     def __init__(
@@ -241,8 +251,9 @@ class Leader:
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
         run: Callable[[Work], None] = lambda work: work(),
+        defer: Callable[[Work], None] = lambda work: work(),
     ) -> None:
-        self._run = run
+        self._run, self._defer = run, defer
         self.term = term
         self.read_index = ReadIndexBatcher()
         self._counter, self._tip, self._clock = counter, tip, clock
@@ -253,7 +264,8 @@ class Leader:
         self._payload_bytes = 0
         self._proposals: dict[Index, _Proposal] = {}
         self._requests: dict[RequestId, Index] = {}  # the index of each uncommitted request
-        self._waiting_for_lease: list[Callable[[], None]] = []
+        self._held: list[Work] = []  # waits for the lease, or for the staged transaction
+        self._is_staging = False
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self._has_lease = False
         self._resigned = False
@@ -268,8 +280,8 @@ class Leader:
             done(DeadlineExceeded("The deadline passed before the query began."))
         elif len(self._proposals) + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
             done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
-        elif not self._has_lease:
-            self._waiting_for_lease.append(lambda: self.write(query, deadline_s, done))
+        elif not self._has_lease or self._is_staging:
+            self._held.append(lambda: self.write(query, deadline_s, done))
         elif not self._handle_retry(query, deadline_s, done):
             self._evaluate(query, deadline_s, done, query.attempts_max)
 
@@ -282,8 +294,11 @@ class Leader:
         caller must retry. Raises `InvalidRequest` if `last_txn_ts` is too far in the future.
         With a `count` of 0, nothing is issued or proposed, and `first_ts` is the current time.
         """
-        if not self._accepts_client_timestamp(last_txn_ts):
+        if not self._accepts_client_timestamp(last_txn_ts) or self._resigned:
             done(0, Index(0))
+            return
+        if self._is_staging:
+            self._held.append(partial(self.read_point, count, 0, done))
             return
         first = self._issue_read_timestamps(count) if count else self.time_us
         index = self.last
@@ -309,8 +324,11 @@ class Leader:
     def lease_granted(self) -> None:
         """Record that the worker number is leased, and resume the writes that waited for it."""
         self._has_lease = True
-        waiting, self._waiting_for_lease = self._waiting_for_lease, []
-        for resume in waiting:
+        self._resume_held()
+
+    def _resume_held(self) -> None:
+        held, self._held = self._held, []
+        for resume in held:
             self._run(resume)
 
     def disk_measured(self) -> None:
@@ -324,7 +342,7 @@ class Leader:
 
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
-        if not self._has_lease:
+        if not self._has_lease or self._is_staging:
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
         ts = self._counter.peek(self._cluster_clock.now_us())
@@ -403,12 +421,12 @@ class Leader:
         for proposal in proposals.values():
             for done in proposal.waiting:
                 done(NotLeader())
-        self._resigned = True
+        self._resigned, self._is_staging = True, False
         writes, self._waiting_for_space = self._waiting_for_space, []
         for write in writes:
             write.done(NotLeader())
-        waiting, self._waiting_for_lease = self._waiting_for_lease, []
-        for resume in waiting:
+        held, self._held = self._held, []
+        for resume in held:
             resume()
 
     @staticmethod
@@ -484,6 +502,9 @@ class Leader:
         ts = self._counter.issue(self._cluster_clock.now_us())
 
         def on_result(outcome: Evaluated | FaunaError) -> None:
+            if self._is_staging:
+                self._held.append(partial(on_result, outcome))
+                return
             if self._resigned:
                 done(NotLeader())
             elif isinstance(outcome, FaunaError):
@@ -543,9 +564,15 @@ class Leader:
             sum([len(prefix) for prefix, _ in effects.writes]),
         )
         verdict = self._admission.check(cost, only_deletes=only_deletes)
-        if verdict is Verdict.FITS:
-            self._propose_write(query, evaluated, ts, deadline_s, done)
+
+        def propose(writes: Writes) -> None:
+            self._propose_write(query, evaluated, writes, ts, deadline_s=deadline_s, done=done)
             self._admission.claim(self.last, cost)
+
+        if verdict is Verdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
+            self._stage(self._tip.stage(evaluated, ts), propose, done)
+        elif verdict is Verdict.FITS:
+            propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
         elif verdict is Verdict.WAIT:
             self._wait_for_space(_WriteWaitingForSpace(query, deadline_s, done, cost, only_deletes))
         elif verdict is Verdict.TOO_LARGE:
@@ -555,6 +582,26 @@ class Leader:
         else:
             done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 
+    def _stage(
+        self, parts: Iterator[Writes], propose: Callable[[Writes], None], done: Done
+    ) -> None:
+        """Add a large transaction to the tip, one part in each step, and then propose it."""
+        writes: list[tuple[bytes, bytes | None]] = []
+
+        def step() -> None:
+            if self._resigned:
+                done(NotLeader())
+            elif (part := next(parts, None)) is not None:
+                writes.extend(part)
+                self._defer(step)
+            else:
+                self._is_staging = False
+                propose(tuple(writes))
+                self._resume_held()
+
+        self._is_staging = True
+        self._defer(step)
+
     def _wait_for_space(self, write: _WriteWaitingForSpace) -> None:
         if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= write.deadline_s:
             write.done(TooManyPending(RECLAIMING, retry_after_s=1))
@@ -562,9 +609,15 @@ class Leader:
             self._waiting_for_space.append(write)
 
     def _propose_write(
-        self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
+        self,
+        query: Query,
+        evaluated: Evaluated,
+        writes: Writes,
+        ts: int,
+        *,
+        deadline_s: float,
+        done: Done,
     ) -> None:
-        writes = self._tip.seal(evaluated, ts) if evaluated.writes else ()
         response = self._tip.fill_txn_time(evaluated.response, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
         stored_response, digest = (

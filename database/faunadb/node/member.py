@@ -635,6 +635,7 @@ class Member:
             cluster_clock=self._cluster_clock,
             admission=self.admission,
             run=self.state.run_queue.run,
+            defer=self.state.run_queue.defer,
         )
         if self.state.has_lease(self._process):
             self.leadership.lease_granted()

@@ -9,7 +9,7 @@ Note: `append` is called only for this member's own proposals. Entries that Raft
 first entry of a term, configuration changes) appear as gaps and contain no writes.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Protocol
 
@@ -26,7 +26,7 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.run_queue import Work
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
-from faunadb.store.effects import Effects, ReadSet, changes_schema, seal
+from faunadb.store.effects import Effects, ReadSet, Writes, changes_schema, seal, seal_in_parts
 from faunadb.store.idempotency import is_eviction_overdue
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import read_metadata
@@ -164,8 +164,13 @@ class LeaderTip:
         valid_before = evaluated.effects.valid_before
         return valid_before is not None and ts >= valid_before
 
-    def seal(self, evaluated: Evaluated, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
+    def seal(self, evaluated: Evaluated, ts: int) -> Writes:
         return seal(evaluated.effects, ts)
+
+    def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        for part in seal_in_parts(evaluated.effects, ts):
+            self._overlay.stage(part)
+            yield part
 
     def append(self, index: Index, payload: Payload) -> None:
         while self._overlay.last[1] + 1 < index:

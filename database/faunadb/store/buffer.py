@@ -157,8 +157,9 @@ class Buffer:
         """Return the read set so far, including the consumed part of unfinished scans."""
         if not self._spans:
             return ReadSet(frozenset(self._points))
-        ranges = tuple([(span.start, span.end) for span in self._spans if span.start < span.end])
-        return ReadSet(frozenset(self._points), ranges)
+        ranges = [(span.start, span.end) for span in self._spans if span.start < span.end]
+        ranges.sort()  # in the worker, so that validation need not sort on the event loop
+        return ReadSet(frozenset(self._points), tuple(ranges))
 
     def _is_provisional(self, found: Version) -> bool:
         own = self.own.get(found.prefix) if found.ts is None else None

@@ -10,14 +10,19 @@ timestamp.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable
-from itertools import accumulate
+from collections.abc import Iterable, Iterator
+from itertools import accumulate, chain, islice
 
 import msgspec
 
 from faunadb.store.index_entries import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
-from faunadb.store.keyspace.ports import stored_bytes
+
+# The pairs that the leader seals in one step. An index entry that contains the transaction time
+# takes about 10 us, and any other pair much less.
+PART_PAIRS_MAX = 1000
+
+Writes = tuple[tuple[bytes, bytes | None], ...]  # Versioned keys and values. None is a deletion.
 
 
 class ReadSet(msgspec.Struct, frozen=True, array_like=True):
@@ -41,6 +46,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
     - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
     - `only_deletes` is True if the writes only let data go (see `freeing_writes.py`).
+    - `stored_bytes` is the approximate space that the writes take in the state file.
     """
 
     base: tuple[int, int]
@@ -53,27 +59,33 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     valid_before: int | None = None
     dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
     only_deletes: bool = False
+    stored_bytes: int = 0
 
     @property
     def read_only(self) -> bool:
         return not self.writes and not self.deferred
 
-    @property
-    def stored_bytes(self) -> int:
-        """The approximate space that the writes take in the state file."""
-        return stored_bytes(self.writes) + stored_bytes((b"", raw) for _, raw in self.deferred)
 
-
-def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
+def seal(effects: Effects, ts: int) -> Writes:
     """Return the key-value pairs to store for a transaction at `ts`, each key once."""
+    return tuple(chain.from_iterable(seal_in_parts(effects, ts)))
+
+
+def seal_in_parts(effects: Effects, ts: int) -> Iterator[Writes]:
+    """Yield the result of `seal` in parts of at most `PART_PAIRS_MAX` pairs."""
     assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
     end = suffix(ts)
-    if not effects.deferred:
-        return tuple([(prefix + end, raw) for prefix, raw in effects.writes])
-    pairs = {prefix + end: raw for prefix, raw in effects.writes}
-    for deferred, raw in effects.deferred:
-        pairs[deferred.prefix_at(ts) + end] = raw
-    return tuple(pairs.items())
+    resolved: dict[bytes, bytes] = {}  # A deferred entry replaces a write with the same prefix.
+    for start in range(0, len(effects.deferred), PART_PAIRS_MAX):
+        for deferred, raw in effects.deferred[start : start + PART_PAIRS_MAX]:
+            resolved[deferred.prefix_at(ts)] = raw
+        yield ()
+    for start in range(0, len(effects.writes), PART_PAIRS_MAX):
+        part = effects.writes[start : start + PART_PAIRS_MAX]
+        yield tuple([(prefix + end, resolved.pop(prefix, raw)) for prefix, raw in part])
+    remaining = iter(resolved.items())
+    while part := tuple(islice(remaining, PART_PAIRS_MAX)):
+        yield tuple([(prefix + end, raw) for prefix, raw in part])
 
 
 def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:

@@ -64,11 +64,11 @@ def response_to_store(
 
 
 def _reveals_secret(effects: Effects) -> bool:
-    for prefix, raw in effects.writes:
-        is_document = prefix[:1] == keys.DOCUMENTS and raw != DELETED
-        if is_document and keys.parse_document_prefix(prefix)[1] in _WITH_SECRET:
-            return True
-    return False
+    heads = {prefix[: keys.HEAD_BYTES] for prefix, raw in effects.writes if raw != DELETED}
+    return any(
+        head.startswith(keys.DOCUMENTS) and keys.key_owner(head)[1] in _WITH_SECRET
+        for head in heads
+    )
 
 
 def is_in_window(request: RequestId, now_us: int, latest_us: int) -> bool:

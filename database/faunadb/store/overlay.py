@@ -28,7 +28,7 @@ from faunadb.model.codec import (
     Transaction,
 )
 from faunadb.store.dead_ranges import DeadRanges
-from faunadb.store.effects import Effects, ReadSet, conflicts
+from faunadb.store.effects import Effects, ReadSet, Writes, conflicts
 from faunadb.store.idempotency import IdempotencyRecord, find_request, idempotency_record
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.keyspace.ports import Reader
@@ -37,8 +37,8 @@ from faunadb.store.metadata import StateMetadata
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 _PREFIX_OVERHEAD_BYTES = 150  # An upper bound on the object and container overhead.
 
-# Maps a key to (log index, value or None if deleted).
-_Pairs = dict[bytes, tuple[int, bytes | None]]
+# Maps a key to its latest write: the key, and the value or None if deleted.
+_Pairs = dict[bytes, tuple[bytes, bytes | None]]
 
 
 class Overlay:
@@ -59,6 +59,8 @@ class Overlay:
         self._keys: SortedList[bytes] = SortedList()  # The keys of `_pairs`, sorted.
         self._requests: dict[RequestId, Transaction] = {}
         self._entries: deque[tuple[int, Transaction]] = deque()
+        self._staged_count = 0  # The writes of the next transaction that `stage` has added.
+        self._staged_prefixes: list[bytes] = []
 
     def load(self, tail: Iterable[tuple[tuple[int, int], Payload | None]]) -> None:
         """Load the unapplied entries that a new leader inherits, as in `append`."""
@@ -81,28 +83,41 @@ class Overlay:
             case DisableWrites():
                 self.open_for_clients = False
 
-    def _append_transaction(self, index: int, transaction: Transaction) -> None:
-        assert transaction.ts > self.last_ts, "timestamps must increase in log order"
-        self.last_ts = transaction.ts
-        self.ceiling = max(self.ceiling, transaction.ceiling)
+    def stage(self, writes: Writes) -> None:
+        """Add the next part of a transaction's writes, so that its `append` has less to do.
+
+        That transaction must be the next one appended, and the tip must not be read until then.
+        """
         pairs, new_keys, prefixes = self._pairs, [], []
-        for key, raw in transaction.writes:
+        for pair in writes:
+            key, raw = pair
             if key not in pairs:
                 new_keys.append(key)
-            pairs[key] = index, raw
+            pairs[key] = pair
             if raw is not None:  # Removing an old version cannot cause a conflict.
                 prefixes.append(key[:-SUFFIX_BYTES])
         self._keys.update(new_keys)
         self.dead_ranges.written(prefixes)
+        self._staged_prefixes += prefixes
+        self._staged_count += len(writes)
+
+    def _append_transaction(self, index: int, transaction: Transaction) -> None:
+        assert transaction.ts > self.last_ts, "timestamps must increase in log order"
+        self.last_ts = transaction.ts
+        self.ceiling = max(self.ceiling, transaction.ceiling)
+        self.stage(transaction.writes[self._staged_count :])
         if transaction.request is not None:
             assert transaction.request not in self._requests, "a request must be appended once"
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
-        self.window.record(index, prefixes)
+        self.window.record(index, self._staged_prefixes)
+        self._staged_count, self._staged_prefixes = 0, []
 
     def add_dead_ranges(self, effects: Effects) -> None:
         """Remember the dead ranges that a query found, except the keys written since its base."""
         base = effects.base[1]
+        if self._staged_count:
+            return  # The staged writes are not in the window yet, so a range could hide them.
         if effects.dead_ranges and self.window.covers(base):
             for start, end in effects.dead_ranges:
                 self.dead_ranges.add(start, end)
@@ -112,17 +127,18 @@ class Overlay:
         """Drop the entries up to index `through`, which every open reader must already contain."""
         pairs, entries, removed = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
-            index, transaction = entries.popleft()
-            for key, _ in transaction.writes:
-                kept = pairs.get(key)
-                if kept is not None and kept[0] == index:
+            _, transaction = entries.popleft()
+            for pair in transaction.writes:
+                key = pair[0]
+                if pairs.get(key) is pair:  # Otherwise a later entry has written the key.
                     del pairs[key]
                     removed.append(key)
             if transaction.request is not None:
                 del self._requests[transaction.request]
-        if len(pairs) < 4 * len(removed):  # Re-sorting a key is much cheaper than removing one.
+        if len(pairs) < 4 * len(removed):  # Copying a key is much cheaper than removing one.
+            kept = list(filter(pairs.__contains__, self._keys))
             self._keys.clear()
-            self._keys.update(pairs)
+            self._keys.update(kept)
         else:
             for key in removed:
                 self._keys.remove(key)

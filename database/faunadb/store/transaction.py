@@ -49,7 +49,7 @@ from faunadb.store.index_history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
 from faunadb.store.keyspace.mvcc import Version
-from faunadb.store.keyspace.ports import Reader
+from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 
 # About 400 days, chosen so that the hour, minute and second differ too.
@@ -425,6 +425,7 @@ class QueryView:
             self._buffer.valid_before,
             tuple(self._buffer.found_dead),
             only_frees_space(self._buffer),
+            stored_bytes(writes) + stored_bytes((b"", raw) for _, raw in deferred),
         )
 
 

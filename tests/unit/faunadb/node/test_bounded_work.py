@@ -20,7 +20,9 @@ from faunadb.node.query.request import Outcome
 from faunadb.node.run_queue import SLICE_S
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.buffer import DEAD_RUN_KEYS_MIN
+from faunadb.store.effects import PART_PAIRS_MAX
 from faunadb.store.index_backfill import STEP_VISITED_MAX
+from faunadb.store.overlay import Overlay
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses, value
@@ -370,6 +372,81 @@ def test_large_schema_is_loaded_in_bounded_steps() -> None:
         assert expected == finish(leader, outcomes)
 
     assert 11 == leader.data(increment)
+
+
+def begin_staging(leader: Host, text: str, monkeypatch: pytest.MonkeyPatch) -> list[Outcome]:
+    """Evaluate a large write, and run the one batch in which the leader stages its first part."""
+    stage = Overlay.stage
+
+    def slow_stage(overlay: Overlay, writes: Any) -> None:
+        assert len(writes) <= PART_PAIRS_MAX
+        store(leader).waited_s += SLICE_S * len(writes) / (PART_PAIRS_MAX - 1)
+        stage(overlay, writes)
+
+    outcomes = leader.submit(query(text))
+    leader.cluster.pump()
+    monkeypatch.setattr(Overlay, "stage", slow_stage)
+    last = leader.member.core.last
+    leader.workers.jobs.rotate(1)
+    leader.workers.evaluate()()
+    leader.member.flush_batch()
+    assert (last, True) == (leader.member.core.last, leader.member.has_backlog)
+    return outcomes
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Job.byId(1000)?.n",
+        "Job.byId(1000)?.update({seen: true})?.n",
+        "Set.sequence(0, 5000).count()\nJob.byId(1000)?.update({seen: true})?.n",
+    ],
+    ids=["read", "write", "long write"],
+)
+def test_queries_wait_while_large_transaction_is_staged(
+    text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """They get a later timestamp than the transaction, so they must see it."""
+    leader = start()
+    is_long = "sequence" in text
+    later = leader.submit(query(text)) if is_long else []
+    deliver = leader.workers.evaluate() if is_long else None
+    large = begin_staging(leader, for_each_id("Job.create({id: i, n: 7})", 1100), monkeypatch)
+
+    if deliver is not None:
+        deliver()
+    else:
+        later = leader.submit(query(text))
+
+    assert (7, None) == (finish(leader, later), finish(leader, large))
+    assert isinstance(large[0], QueryResponse)
+    assert isinstance(later[0], QueryResponse)
+    assert large[0].txn_ts < later[0].txn_ts
+
+
+def test_dead_range_does_not_hide_staged_writes(
+    queue: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    consumed = queue.submit(query(CONSUME))
+    deliver = queue.workers.evaluate()
+    begin_staging(queue, for_each_id("Job.create({id: i, n: i})", 1100), monkeypatch)
+    deliver()
+
+    assert FIRST_DEAD == finish(queue, consumed)
+
+
+def test_staged_transaction_is_resent_after_leadership_is_lost(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    leader = start()
+    large = begin_staging(leader, for_each_id("Job.create({n: i})", 1100), monkeypatch)
+    read = leader.submit(query("1"))
+
+    leader.member.proposals_refused()
+    leader.cluster.tick(SECONDS)
+
+    assert (1, None) == (finish(leader, read), finish(leader, large))
+    assert 1100 == run(leader, "Job.all().count()")
 
 
 def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
