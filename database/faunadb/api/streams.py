@@ -238,6 +238,10 @@ class Stream:
 
     # ------------------------------------------------------------ subscription callbacks
 
+    @property
+    def changes_max(self) -> int:
+        return self._streams.limits.stream_changes_max
+
     def on_changes(self, changes: Sequence[Change]) -> None:
         if not self._ended:
             room = self._streams.limits.stream_changes_max + 1 - len(self._changes)
@@ -258,7 +262,7 @@ class Stream:
         sink = self._sink
         if self._ended or sink is None:
             return
-        if len(self._changes) > self._streams.limits.stream_changes_max:
+        if len(self._changes) > self.changes_max:
             self._fail("stream_overflow", "Too many events to process.")
             return
         if self._busy or sink.full:

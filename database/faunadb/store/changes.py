@@ -12,8 +12,9 @@ Note: a key shows only that something was written. An index build writes entries
 documents, so the caller must compare the versions before and after to decide on an event.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from heapq import nsmallest
+from itertools import islice, repeat
 from typing import NamedTuple
 
 import msgspec
@@ -109,12 +110,19 @@ def changes_since(
 
 
 def changes_in(
-    ts: int, written: Iterable[bytes], key_range: KeyRange, after: EventPosition = BEGINNING
+    ts: int,
+    written: Iterable[bytes],
+    key_range: KeyRange,
+    after: EventPosition = BEGINNING,
+    count_max: int | None = None,
 ) -> list[Change]:
-    """Return the changes in `key_range` among the keys `written` by the transaction at `ts`."""
-    in_range = [(ts, key) for key in written if key_range.start <= key < key_range.end]
-    in_range.sort()
-    return assign_ordinals(in_range, after)
+    """Return the changes in `key_range` among the keys `written` by the transaction at `ts`.
+
+    Only the first `count_max` changes are computed, unless it is None.
+    """
+    start, end = key_range.start, key_range.end
+    in_range = sorted([key for key in written if start <= key < end])
+    return list(islice(_changes(zip(repeat(ts), in_range), after), count_max))
 
 
 def ordered_by_id(changes: Iterable[Change]) -> list[Change]:
@@ -128,7 +136,10 @@ def ordered_by_id(changes: Iterable[Change]) -> list[Change]:
 
 def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) -> list[Change]:
     """Turn sorted (timestamp, key) pairs into changes, keeping those after the position `after`."""
-    changes: list[Change] = []
+    return list(_changes(found, after))
+
+
+def _changes(found: Iterable[tuple[int, bytes]], after: EventPosition) -> Iterator[Change]:
     current_ts, ordinal = -1, 0
     seen: set[int] = set()
     for ts, key in found:
@@ -138,6 +149,5 @@ def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) ->
         if doc_id not in seen:
             seen.add(doc_id)
             if (ts, ordinal) > after:
-                changes.append(Change(ts, ordinal, doc_id))
+                yield Change(ts, ordinal, doc_id)
         ordinal += 1
-    return changes

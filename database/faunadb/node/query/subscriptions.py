@@ -18,6 +18,15 @@ from faunadb.store.keyspace.keys import HEAD_BYTES
 class Subscriber(Protocol):
     """The receiver of notifications for one event stream."""
 
+    @property
+    def changes_max(self) -> int:
+        """The most changes that the subscriber can queue. It must fail if it receives more.
+
+        Changes beyond the first excess one may be omitted, so that a large transaction does not
+        block the event loop.
+        """
+        ...
+
     def on_changes(self, changes: Sequence[Change]) -> None:
         """Record the changes that one transaction made in the key range."""
         ...
@@ -64,7 +73,8 @@ class Subscriptions:
             for key_range, subscribers in self._by_prefix[head].items():
                 first, last = bisect_left(keys, key_range.start), bisect_left(keys, key_range.end)
                 if first < last:
-                    changes = changes_in(ts, keys[first:last], key_range)
+                    count_max = 1 + max(subscriber.changes_max for subscriber in subscribers)
+                    changes = changes_in(ts, keys[first:last], key_range, count_max=count_max)
                     for subscriber in subscribers:
                         subscriber.on_changes(changes)
 

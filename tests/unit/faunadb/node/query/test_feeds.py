@@ -332,6 +332,7 @@ class RecordingSubscriber:
     def __init__(self) -> None:
         self.changes: list[Change] = []
         self.replaced_count = 0
+        self.changes_max = 1000
 
     def on_changes(self, changes: Sequence[Change]) -> None:
         self.changes += changes
@@ -345,6 +346,16 @@ def open_stream(host: Host, source: str) -> KeyRange:
     assert isinstance(response, QueryResponse)
     stream = msgspec.msgpack.decode(response.data, type=OpenedStream)
     return KeyRange(stream.start, stream.end)
+
+
+def test_changes_beyond_the_overflow_of_a_subscriber_are_not_computed(host: Host) -> None:
+    subscriber = RecordingSubscriber()
+    subscriber.changes_max = 3
+    host.state.subscriptions.add(open_stream(host, "C.all().eventSource()"), subscriber)
+
+    host.data("Set.sequence(10, 20).forEach(i => C.create({id: i}))")
+
+    assert [10, 11, 12, 13] == [change.doc_id for change in subscriber.changes]
 
 
 def test_live_notifications_match_history(host: Host) -> None:
