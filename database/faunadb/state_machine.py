@@ -162,6 +162,9 @@ class StateMachine:
         with kv.read() as reader:
             self._record = read_metadata(reader)
             self._oldest_request = oldest_request_us(reader)
+            if self._record.stored_bytes <= 0:  # the state is empty, or older than this counter
+                size = stored_bytes(_data_pairs(reader, b"", None))
+                self._record = msgspec.structs.replace(self._record, stored_bytes=size)
         check_feature_level(self._record.feature_level, supported_level)
         self._verified_end = b""  # `_verified_hash` covers the pairs with lower keys
         self._verified_hash = 0
@@ -220,7 +223,7 @@ class StateMachine:
         if start and start != self._verified_end:
             return False
         with self._kv.read() as reader:
-            pairs = (pair for pair in reader.scan(start, end) if not pair[0].startswith(keys.META))
+            pairs = _data_pairs(reader, start, end)
             total = _sum_hashes(pairs) + (self._verified_hash if start else 0)
         self._verified_end, self._verified_hash = end or b"", total
         found = (total % _HASH_MODULUS).to_bytes(16, "big")
@@ -267,6 +270,11 @@ class StateHash:
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
+
+
+def _data_pairs(reader: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the pairs in [start, end), except the metadata record."""
+    return (pair for pair in reader.scan(start, end) if not pair[0].startswith(keys.META))
 
 
 def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:

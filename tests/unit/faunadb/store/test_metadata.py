@@ -1,10 +1,12 @@
 """Tests for state metadata, worker number leases, ID generation and idempotency records."""
 
+import msgspec
 import pytest
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse, RequestId, Transaction
 from faunadb.model.schema import SystemCollection
+from faunadb.state_machine import StateMachine
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.idempotency import (
     RESPONSE_BYTES_MAX,
@@ -25,6 +27,7 @@ from faunadb.store.metadata import (
     read_metadata,
 )
 from support.store import MemoryKeyValue
+from support.store.harness import StoreHarness
 
 
 def test_metadata_round_trips() -> None:
@@ -148,3 +151,15 @@ def test_request_id_window_is_two_minutes_back_and_one_ahead() -> None:
 
     assert [False, True, True, False] == [is_in_window(id_, now, now) for id_ in ids]
     assert [False, True, True, True] == [is_in_window(id_, now, now + 2 * second) for id_ in ids]
+
+
+def test_missing_size_counter_is_recounted() -> None:
+    """The result is what the other members have counted entry by entry."""
+    harness = StoreHarness()
+    harness.define(1024, {"name": "A"})
+    record = harness.machine.record
+    with harness.kv.write() as writer:
+        writer.put_many([metadata_pair(msgspec.structs.replace(record, stored_bytes=0))])
+
+    assert record.stored_bytes > 0
+    assert record == StateMachine(harness.kv).record
