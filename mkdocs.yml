@@ -90,6 +90,7 @@ nav:
       - runbooks/FaunaClusterUnavailable.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberClockSkew.md
+      - runbooks/FaunaMemberCollationMismatch.md
       - runbooks/FaunaMemberDiskFull.md
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md

@@ -120,6 +120,8 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
     for text in ("Small.sorted().first()", 'Small.create({s: "new"})'):
         assert "c.update({})" in member.query(text).body["error"]["message"]
     assert 1 == member.query('Small.byS("s1").count()').data
+    metric = "\nfaunadb_collation_mismatch_indexes "
+    assert f"{metric}2.0" in member.admin("/metrics").body
 
     page = (Path(__file__).parents[2] / "docs/how-to/upgrade.md").read_text()
     rebuild, status = re.findall(r"shell orders -c '(Collection.*)'", page)
@@ -129,6 +131,8 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
     assert 200 == member.query('Small.create({s: "t"})').status
     assert ["t", "s2", "s1", "s0"] == member.query("Small.sorted().map(.s).toArray()").data
     assert [200, "s99"] == member.query("[Large.sorted().count(), Large.sorted().first()!.s]").data
+    wait_until(lambda: f"{metric}0.0" in member.admin("/metrics").body, "the metric is reset")
+    assert 2 == member.log.read_text().count("collation_mismatch")
 
 
 def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) -> None:

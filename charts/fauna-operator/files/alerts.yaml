@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: 'Cluster time on {{ $labels.namespace }}/{{ $labels.pod }} differs from the wall clocks by {{ $value | humanizeDuration }}'
           runbook_url: RUNBOOKS/FaunaClusterTimeOffset.md
+      - alert: FaunaMemberCollationMismatch
+        expr: 'faunadb_collation_mismatch_indexes > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot use {{ $value }} indexes until they are rebuilt'
+          runbook_url: RUNBOOKS/FaunaMemberCollationMismatch.md
       - alert: FaunaMemberClockSkew
         expr: 'faunadb_clock_skewed_members > 0'
         for: 5m

@@ -13,19 +13,32 @@ from faunadb.store.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
 
 
-def log_collation_mismatches(logger: Logger, reader: Reader) -> None:
-    """Log one error for each index, in any database, that must be rebuilt."""
-    ts = read_metadata(reader).last_ts
-    for scope, path in all_databases(reader, ts):
-        for coll in SchemaCache().at(reader, scope, ts).collections.values():
-            for index in (*coll.indexes, *(coll.staged.indexes if coll.staged else ())):
-                try:
-                    check_collation(index)
-                except QueryError as error:
-                    logger.event(
-                        "collation_mismatch",
-                        level="error",
-                        database=f"/{path}",
-                        collection=coll.name,
-                        message=str(error),
-                    )
+class CollationCheck:
+    """Finds the indexes that must be rebuilt. `mismatches` holds (database, index ID) pairs."""
+
+    def __init__(self, logger: Logger) -> None:
+        self._logger = logger
+        self.mismatches: set[tuple[int, int]] = set()
+
+    def run(self, reader: Reader) -> None:
+        """Check every database, and log one error for each index that is not known yet."""
+        ts, found = read_metadata(reader).last_ts, set()
+        for scope, path in all_databases(reader, ts):
+            for coll in SchemaCache().at(reader, scope, ts).collections.values():
+                for index in (*coll.indexes, *(coll.staged.indexes if coll.staged else ())):
+                    try:
+                        check_collation(index)
+                    except QueryError as error:
+                        found.add((scope, index.id))
+                        if (scope, index.id) not in self.mismatches:
+                            self._log(path, coll.name, error)
+        self.mismatches = found
+
+    def _log(self, path: str, collection: str, error: QueryError) -> None:
+        self._logger.event(
+            "collation_mismatch",
+            level="error",
+            database=f"/{path}",
+            collection=collection,
+            message=str(error),
+        )

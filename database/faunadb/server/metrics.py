@@ -108,6 +108,11 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "Completed compactions of the state file.",
         value=float(policy.compactor.completed),
     )
+    yield _gauge(
+        "collation_mismatch_indexes",
+        "Indexes that were built with another collation version and must be rebuilt.",
+        len(running.collation.mismatches),
+    )
 
 
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:

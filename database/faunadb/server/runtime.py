@@ -18,7 +18,6 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from faunadb.cache import MEMO
 from faunadb.disk.boot_id import current_boot
@@ -41,7 +40,7 @@ from faunadb.raft.core import Core
 from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.bootstrap import DirectoryOpener
-from faunadb.server.collation_check import log_collation_mismatches
+from faunadb.server.collation_check import CollationCheck
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
@@ -60,6 +59,7 @@ GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
 WARM_UP_INTERVAL_S = 1.0
 REPLAY_POLL_S = 0.25
+COLLATION_RECHECK_S = 2.0
 # With less free space than this, an I/O error is attributed to a full disk. LMDB reports a partial
 # write as a generic I/O error.
 DISK_FULL_BYTES = 1024 * 1024
@@ -146,6 +146,7 @@ class RunningMember:
             process=process,
             saved_time=self._time_keeper.load(),
         )
+        self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time)
 
     async def run(self) -> None:
@@ -168,14 +169,17 @@ class RunningMember:
                 self.workers.warm_up()
 
     async def _check_collation(self) -> None:
-        """Log the indexes that another collation has sorted, once the log has been replayed."""
+        """Find the indexes that another collation has sorted, and repeat until they are rebuilt."""
         core = self.node.member.core
         last = max(1, core.last.index)
         while self.state.applied < max(last, core.commit):  # noqa: ASYNC110 - only at startup
             await asyncio.sleep(REPLAY_POLL_S)
         await asyncio.sleep(REPLAY_POLL_S)  # the next tick writes the applied entries to the store
         try:
-            await self.snapshots.read_state(partial(log_collation_mismatches, self._logger))
+            await self.snapshots.read_state(self.collation.run)
+            while self.collation.mismatches:
+                await asyncio.sleep(COLLATION_RECHECK_S)
+                await self.snapshots.read_state(self.collation.run)
         except Corrupt as error:
             self.fatal(error)
 
