@@ -160,6 +160,58 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
         assert voters + 1 == len(members.alive)
 
 
+@pytest.mark.extended
+def test_members_of_a_full_cluster_can_be_replaced_and_removed(tmp_path: Path) -> None:
+    """The leader is lost and replaced. Then a running member is removed."""
+    with small_cluster(tmp_path, 3, spares=1) as members:
+        lost, spare = members.leader(), members.members[-1]
+        query(lost, 'Collection.create({name: "Big"}).name')
+        count = fill(lost, "Big.create({blob: blob}).id", blob=BLOB)
+        lost.kill()
+
+        def voters() -> set[int]:
+            configuration = members.leader().status().get("configuration") or {}
+            return {peer["id"] for peer in configuration.get("voters", ())}
+
+        members.replace_voter(lost, spare)
+        assert {member.address.id for member in members.alive} == voters()
+        wait_until(lambda: members.leader().status()["writes"] == "deletes_only", "it is reported")
+        removed = next(member for member in members.followers() if member is not spare)
+        members.change_membership("remove", lambda _: {"id": removed.address.id})
+        removed.kill()
+
+        assert {member.address.id for member in members.alive} == voters()
+        assert count == query(spare, "Big.all().count()").data
+        assert 429 == query(spare, "Big.create({})").status
+        assert 200 == query(spare, "Big.all().first()!.delete()").status, "it needs the new voter"
+
+
+@pytest.mark.extended
+def test_members_compact_automatically_one_at_a_time(tmp_path: Path) -> None:
+    """All three state files become mostly empty with the same log entry."""
+    with small_cluster(tmp_path, 3) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "A", history_days: 0}).name')
+        query(leader, "Set.sequence(0, 60).forEach(n => A.create({b: b}))", b=BLOB)
+        query(leader, "A.all().forEach(.delete())")
+        seen: set[int] = set()
+
+        def running() -> set[int]:
+            states = {m.address.id: m.admin("/compaction").body["state"] for m in members.members}
+            return {number for number, state in states.items() if state == "running"}
+
+        def have_all_compacted() -> bool:
+            at_once = running() & running()  # each was running when the first round ended
+            assert len(at_once) <= 1
+            seen.update(at_once)
+            return all(member.admin("/compaction").body["completed"] for member in members.members)
+
+        wait_until(have_all_compacted, "every member has compacted its state")
+
+        assert seen, "no compaction was observed"
+        assert all(member.status()["disk"]["state_bytes"] < MIB for member in members.members)
+
+
 def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None:
     with small_cluster(tmp_path, 3) as members:
         leader = members.leader()

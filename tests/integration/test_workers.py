@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -23,12 +24,14 @@ from faunadb.server.system import SystemClock
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
+from support.process.memory_limit import cpu_limit
 
 pytestmark = pytest.mark.process
 STATE = "state-1"
 TIMEOUT_S = 30.0  # far above any expected duration
 DEADLINE_S = 25.0
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
+NEEDS_WORKER = "Set.sequence(0, 5000).count()"
 ENDLESS = "Set.sequence(0, 90000000).fold(0, (a, b) => a + b)"
 MEMORY_HUNGRY = """
     let big = Set.sequence(0, 22).fold("x", (s, n) => s + s)
@@ -210,11 +213,16 @@ def test_job_does_not_fail_because_idle_worker_was_killed(root: Path) -> None:
     asyncio.run(run())
 
 
-def test_login_and_schema_change_succeed_beside_eight_busy_processes() -> None:
-    """Each query has the drivers' default timeout. The leader starts a worker unprompted."""
+@pytest.mark.parametrize("worker", ["running", pytest.param("none", marks=pytest.mark.extended)])
+def test_login_and_schema_change_succeed_beside_eight_busy_processes(worker: str) -> None:
+    """Each query has the drivers' default timeout. The leader starts a worker unprompted.
+
+    Without a worker, each query is the first one that a newly started member receives.
+    """
     cpus = set(sorted(os.sched_getaffinity(0))[:2])
     program = ("taskset", "--cpu-list", ",".join(map(str, cpus)), *PROGRAM)
     timeout = {"x-query-timeout-ms": "5000"}
+    user = '{name: "User", indexes: {byName: {terms: [{field: ".name"}]}}}'
     with cluster(1, programs={1: program}) as members, contextlib.ExitStack() as stack:
         wait_until(lambda: worker_pids(members[1].data_dir), "the leader has started a worker")
         assert 199_990_000 == members[1].query(LONG).data
@@ -224,12 +232,29 @@ def test_login_and_schema_change_succeed_beside_eight_busy_processes() -> None:
             stack.callback(hog.kill)
             os.sched_setaffinity(hog.pid, cpus)
         for text in (
-            'Collection.create({name: "User", indexes: {byName: {terms: [{field: ".name"}]}}})',
+            f"{NEEDS_WORKER}\nCollection.create({user})",
             'Credential.create({document: User.create({id: "1"}), password: "sesame"})',
             'Credential.byDocument(User.byId("1"))!.login("sesame")',
         ):
+            if worker == "none":
+                members[1].kill()
+                members[1].start()
+                members.leader()
             response = members[1].query(text, headers=timeout)
             assert 200 == response.status, (text, response.body)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("cpus_count", [1, 2])
+def test_number_of_workers_follows_the_cgroup_cpu_limit(cpus_count: int) -> None:
+    """This uses the machine's cgroup version. `test_memory.py` covers the files of both."""
+    with cpu_limit(cpus_count) as limit, cluster(1, programs={1: limit.program}) as members:
+        with ThreadPoolExecutor(6) as clients:
+            results = list(clients.map(lambda _: members[1].query(LONG).data, range(12)))
+
+        assert [199_990_000] * 12 == results
+        expected = min(cpus_count, len(os.sched_getaffinity(0)))
+        assert expected == len(worker_pids(members[1].data_dir))
 
 
 def worker_pids(root: Path) -> list[int]:

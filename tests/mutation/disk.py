@@ -7,6 +7,14 @@ FAIL_EVERY_OPERATION = f"{TESTS}/test_faults.py::test_fail_every_operation"
 
 MUTATIONS = (
     Mutation(
+        name="compaction removes the snapshot's last entry",
+        file="disk/wal/writer.py",
+        old="segment.index_max < through and",
+        new="segment.index_max <= through and",
+        test=f"{TESTS}/wal/test_reader.py::"
+        "test_entries_after_a_snapshot_can_be_read_wherever_the_log_was_compacted",
+    ),
+    Mutation(
         name="WAL is not synced",
         file="disk/wal/writer.py",
         old="        self._file.fdatasync()\n        self._unsynced = False",

@@ -268,6 +268,13 @@ class Cluster:
         for member in members:
             self.change_membership("promote", partial(_caught_up, member_id=member.address.id))
 
+    def replace_voter(self, old: MemberProcess, new: MemberProcess) -> None:
+        """Add a running, empty member as a learner, then swap it for `old` as the operator does."""
+        added = {"id": new.address.id, "name": new.address.name}
+        self.change_membership("add_learner", partial(_unchanged, added))
+        caught_up = partial(_caught_up, member_id=new.address.id)
+        self.change_membership("swap", caught_up, outgoing=old.address.id)
+
     def enable_writes(self, voters: int) -> None:
         """Enable client writes as soon as the cluster has `voters` voters."""
         wait_until(
@@ -276,12 +283,12 @@ class Cluster:
         )
 
     def change_membership(
-        self, op: str, select_member: Callable[[dict[str, Any]], dict[str, Any]]
+        self, op: str, select_member: Callable[[dict[str, Any]], dict[str, Any]], **fields: int
     ) -> None:
         """Retry a membership change until it is committed, following leadership changes.
 
         `select_member` builds the request's `member` field from the leader's status. It returns {}
-        if the change is not possible yet.
+        if the change is not possible yet. `fields` are added to the request.
         """
 
         def attempt() -> bool:
@@ -290,7 +297,7 @@ class Cluster:
             member = select_member(status)
             if not member or not status.get("configuration"):
                 return False
-            body = {"op": op, "member": member, "if": status["configuration"]["id"]}
+            body = {"op": op, "member": member, "if": status["configuration"]["id"], **fields}
             try:
                 return leader.admin(
                     "/cluster/membership", body
@@ -304,7 +311,8 @@ class Cluster:
         """Return whether a change is committed, in case its response was lost."""
         configuration = self.leader().status().get("configuration") or {}
         kind = "learners" if op == "add_learner" else "voters"
-        return member["id"] in {peer["id"] for peer in configuration.get(kind, ())}
+        ids = {peer["id"] for peer in configuration.get(kind, ())}
+        return bool(configuration) and (member["id"] in ids) != (op == "remove")
 
     def wait_for_catch_up(self) -> None:
         """Wait until every running member has applied the leader's current commit index."""

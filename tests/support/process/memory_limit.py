@@ -1,4 +1,4 @@
-"""Memory cgroups for member processes, which limit the page cache as well as the heap."""
+"""Cgroups for member processes. A memory limit covers the page cache as well as the heap."""
 
 import contextlib
 import uuid
@@ -9,10 +9,12 @@ from pathlib import Path
 from devcluster.providers.local import cgroups
 from support.process.cluster import PROGRAM
 
+CPU_PERIOD_US = 100_000  # the kernel's default
+
 
 @dataclass(frozen=True)
-class MemoryLimit:
-    """The directory of a cgroup with a memory limit, in cgroup v1 or v2."""
+class Limit:
+    """The directory of a cgroup with a limit, in cgroup v1 or v2."""
 
     path: Path
 
@@ -30,8 +32,16 @@ class MemoryLimit:
         return int(dict(line.split() for line in lines)[name])
 
 
+def memory_limit(limit_bytes: int) -> contextlib.AbstractContextManager[Limit]:
+    return _limit(limit_bytes, "memory.max", "memory.limit_in_bytes")
+
+
+def cpu_limit(cpus_count: int) -> contextlib.AbstractContextManager[Limit]:
+    return _limit(cpus_count * CPU_PERIOD_US, "cpu.max", "cpu.cfs_quota_us")
+
+
 @contextlib.contextmanager
-def memory_limit(limit_bytes: int) -> Iterator[MemoryLimit]:
+def _limit(value: int, v2_file: str, v1_file: str) -> Iterator[Limit]:
     """Create a cgroup, and remove it once its processes have exited."""
     name = f"fauna-test-{uuid.uuid4().hex[:8]}"
     enabled = cgroups.make(name)
@@ -39,15 +49,15 @@ def memory_limit(limit_bytes: int) -> Iterator[MemoryLimit]:
         (file,) = [
             file
             for tree in cgroups.hierarchies().all
-            for file in (tree / name / "memory.max", tree / name / "memory.limit_in_bytes")
+            for file in (tree / name / v2_file, tree / name / v1_file)
             if file.exists()
         ]
-        file.write_text(str(limit_bytes))
+        file.write_text(str(value))
         # In v2, a cgroup that delegates its controllers cannot contain processes itself.
         for control in file.parent.glob("cgroup.subtree_control"):
             for controller in control.read_text().split():
                 control.write_text(f"-{controller}")
-        yield MemoryLimit(file.parent)
+        yield Limit(file.parent)
     finally:
         cgroups.remove(name)
         cgroups.switch_off(enabled)

@@ -95,6 +95,17 @@ def test_refused_writes_are_reported_until_space_returns() -> None:
     assert "Running" == cluster.resource["status"]["phase"]
 
 
+def test_lost_member_is_replaced_while_writes_are_refused() -> None:
+    cluster = Cluster()
+    cluster.report(1, 2, 3, 4, available_mib=0)
+
+    cluster.lose(2)
+
+    assert [1, 3, 4] == sorted(cluster.env.voters)
+    assert ("False", "DiskFull") == conditions(cluster.env)["Available"]
+    assert ["1Gi"] * 3 == cluster.sizes()
+
+
 def test_fluctuating_free_space_does_not_rewrite_the_status() -> None:
     cluster = Cluster()
     cluster.report(1, available_mib=149)

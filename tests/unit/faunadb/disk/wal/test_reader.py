@@ -260,3 +260,18 @@ def open_files() -> list[str]:
     """Return the segments that this process has open."""
     links = [link for link in Path("/proc/self/fd").iterdir() if link.is_symlink()]
     return sorted(str(link.readlink()) for link in links if "/wal/" in str(link.readlink()))
+
+
+def test_entries_after_a_snapshot_can_be_read_wherever_the_log_was_compacted() -> None:
+    """A member that has installed the snapshot needs them, with the term of its last entry."""
+    storage = Storage(SimDisk(Random(1)), Random(1))
+    storage.open()
+    for index in range(1, 31):
+        storage.append(1, commit=index, large=1500)
+
+    for through in map(Index, range(1, 30)):
+        storage.opened.wal.compact(through)
+        found = LogReader(storage.disk).read(ReadLog(MemberId(2), through))
+
+        assert list(range(through + 1, 31)) == [each.index for each in found.entries]
+    assert (oldest_index(storage.disk) or 0) > 20
