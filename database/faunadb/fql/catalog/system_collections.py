@@ -205,6 +205,8 @@ def validate_definition(
         rt.charge(STEPS_OFF_LOOP)
     if coll == SystemCollection.COLLECTION:
         charge_schema_change(rt)
+    if coll == SystemCollection.COLLECTION and old is not None:
+        rt.compiler.check(str(old.data))  # planning the migration parses the old fields
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data

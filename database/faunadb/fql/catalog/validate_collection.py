@@ -21,6 +21,11 @@ from faunadb.fql.catalog.validate_source import (
 )
 from faunadb.fql.documents.field_types import default_value
 from faunadb.fql.fsl.to_definition import split_path
+from faunadb.fql.runtime.compile_budget import (
+    CHARS_ON_LOOP_MAX,
+    PUNCTUATION_ON_LOOP_MAX,
+    is_long,
+)
 from faunadb.fql.runtime.documents import definition_fields
 from faunadb.fql.runtime.errors import ConstraintFailure
 from faunadb.fql.runtime.names import field_failure, index_failure, names_failures
@@ -50,7 +55,7 @@ def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[Co
             signature_failure(parse_type, data["wildcard"], ("wildcard",), "*wildcard*")
         )
     failures += _check_indexes(data.get("indexes", {}))
-    failures += _check_no_indexed_regex(data)
+    failures += _check_indexed_computed_fields(data)
     failures += _check_constraints(data.get("constraints", []))
     for field in ("history_days", "ttl_days"):
         if (data.get(field) or 0) < 0:
@@ -148,17 +153,14 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
             )
 
 
-def _check_no_indexed_regex(data: Fields) -> Iterator[ConstraintFailure]:
-    """Reject indexes on computed fields that use regular expressions.
+def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
+    """Reject indexes on computed fields that would block the event loop.
 
-    A match may run indefinitely and cannot be interrupted, so it would block writes.
+    Index builds compile and evaluate these fields there, and cannot move to a worker. Neither a
+    regular expression match nor a compilation can be interrupted.
     """
-    regex_fields = {
-        name
-        for name, field in data.get("computed_fields", {}).items()
-        if not _REGEX_METHODS.isdisjoint(_MEMBER_NAME.findall(field["body"]))
-    }
-    if not regex_fields:
+    bodies = {name: field["body"] for name, field in data.get("computed_fields", {}).items()}
+    if not bodies:
         return
     covered: list[tuple[str, tuple[str | int, ...]]] = [
         (item["field"], ("indexes", name, part, position, "field"))
@@ -171,13 +173,25 @@ def _check_no_indexed_regex(data: Fields) -> Iterator[ConstraintFailure]:
         for number, item in enumerate(data.get("constraints", []))
         for position, term in enumerate(item.get("unique", []))
     ]
+    indexed: dict[Any, str] = {}
     for text, error_path in covered:
-        if _parse_path(text, error_path)[0] in regex_fields:
+        name = _parse_path(text, error_path)[0]
+        if name not in bodies:
+            continue
+        indexed[name] = bodies[name]
+        if not _REGEX_METHODS.isdisjoint(_MEMBER_NAME.findall(bodies[name])):
             message = (
                 "A computed field that uses a regular expression cannot be indexed. "
                 "Store the value in the document and index that field instead."
             )
             yield ((error_path,), message)
+    if is_long("".join(indexed.values())):
+        message = (
+            f"The indexed computed fields ({', '.join(indexed)}) are too long. Together they may "
+            f"have {CHARS_ON_LOOP_MAX} characters, and {PUNCTUATION_ON_LOOP_MAX} that are not "
+            "ASCII letters, digits or spaces. Shorten them, or store the values in the document."
+        )
+        yield ((("computed_fields",),), message)
 
 
 def _term_path(term: Any) -> str:

@@ -123,6 +123,7 @@ def _new_errors(
         written = (document.coll, document.id) in rt.redefined
         if written or removed:
             rt.charge(_CHECK_STEPS)
+            rt.compiler.check(str(document.data))  # `find` parses its signatures and bodies
             for name, *problem in find(document.data, known):
                 if written or name in removed:
                     yield SchemaError((document.coll, str(document.data["name"])), *problem)

@@ -7,6 +7,7 @@ The store calls this on the event loop for every version that it indexes. An eva
 expensive, such as a regular expression, which cannot be interrupted, rejects the write. Neither
 that nor a stack overflow may be indexed as null: the entry computed when the document is written
 could then differ from the one computed when it is deleted.
+The length of the code is limited when the index is defined (`catalog/validate_collection.py`).
 
 Note: the document is not read from a view. The code runs with a view that rejects every access.
 """

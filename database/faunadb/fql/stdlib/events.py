@@ -111,9 +111,10 @@ def _source_on_all_fields(rt: Runtime, source: SetValue, name: str) -> EventSour
     return EventSource(source)
 
 
-def _accessor_path(function: Lambda) -> tuple[str | int, ...] | None:
+def _accessor_path(rt: Runtime, function: Lambda) -> tuple[str | int, ...] | None:
     """Return the field path of an accessor such as `.a.b`, or None for any other function."""
     text = function.code.text()
+    rt.compiler.check(text)
     node = parse_expression(text, short=True)
     while isinstance(node, Tuple):
         (node,) = node.elements
@@ -125,7 +126,7 @@ def _source_on_fields(
 ) -> EventSource:
     paths = []
     for position, field in enumerate(fields):
-        path = _accessor_path(field) if type(field) is Lambda else None
+        path = _accessor_path(rt, field) if type(field) is Lambda else None
         if path is None:
             raise invalid_argument(str(position), "invalid field path given")
         paths.append(path)

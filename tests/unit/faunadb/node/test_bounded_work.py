@@ -470,6 +470,47 @@ def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.Mon
         assert 5001 == finish(leader, outcomes)
 
 
+def test_large_signature_is_never_parsed_on_event_loop() -> None:
+    leader = start()
+    union = "Int | [" + ", ".join(["Int"] * 4200) + "]"
+    run(leader, f'Collection.create({{name: "T", fields: {{n: {{signature: "{union}"}}}}}})')
+    run(leader, 'Collection.create({name: "Unrelated"})')
+
+    for text, options in (
+        ("T.create({id: 1, n: 1}).n", {}),
+        ("T.byId(1)!.update({n: 2}).n", {}),
+        ("T.byId(1)!.n", {"typecheck": True}),
+        ("Unrelated.definition.delete()", {}),
+        ('T.definition.replace({name: "T"})', {}),
+    ):
+        outcomes = leader.submit(query(text, **options))
+        leader.cluster.pump()
+
+        assert 1 == len(leader.workers.jobs), text
+        leader.workers.evaluate()()
+        leader.cluster.pump()
+        assert outcomes
+
+
+@pytest.mark.parametrize(("terms", "status"), [('"a"', 200), ('"a", "b"', 400)])
+def test_long_computed_fields_cannot_be_indexed(terms: str, status: int) -> None:
+    """An index build would compile them on the event loop. The limit is on their total length."""
+    leader = start()
+    field = '{body: "doc => [' + "1," * 2100 + '2].length"}'
+    outcomes = leader.submit(
+        query(f"""Collection.create({{
+            name: "T", computed_fields: {{a: {field}, b: {field}}},
+            indexes: {{byAll: {{terms: [{terms}].map(name => {{field: name}})}}}}
+        }})""")
+    )
+    leader.cluster.pump()
+    leader.workers.evaluate()()
+    leader.cluster.pump()
+
+    assert [status] == statuses([*outcomes])
+    assert (status == 400) == ("fields (a, b) are too long" in repr(outcomes))
+
+
 def test_call_graph_is_analysed_once_for_each_function(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each function calls the previous one twice, so there are 2^16 paths."""
     leader = start()
