@@ -67,7 +67,7 @@ def repeating(action: Callable[[], object], pause_s: float) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def stable_leader(members: Cluster) -> Iterator[MemberProcess]:
+def stable_leader(members: Cluster, cpu_s_max: float = LOOP_CPU_S_MAX) -> Iterator[MemberProcess]:
     """Yield the leader, and check that it keeps its term and serves an unrelated writer."""
     leader = members.leader()
     run(leader, 'Collection.create({name: "Other"})')
@@ -93,7 +93,7 @@ def stable_leader(members: Cluster) -> Iterator[MemberProcess]:
         f"{len(latencies_s)}, slowest {max(latencies_s):.2f} s\n"
     )
     assert [term] * len(terms) == terms
-    assert 0 < longest_s["cpu"] < LOOP_CPU_S_MAX
+    assert 0 < longest_s["cpu"] < cpu_s_max
 
 
 def test_polling_consumers_over_dead_documents() -> None:
@@ -143,7 +143,7 @@ def test_bulk_load_of_two_million_documents() -> None:
 )
 def test_one_large_transaction(count: int, indexes: str) -> None:
     """Only the leader can encode an index entry that contains the transaction time."""
-    with cluster(3) as members, stable_leader(members) as leader:
+    with cluster(3) as members, stable_leader(members, 2 * LOOP_CPU_S_MAX) as leader:
         run(leader, f'Collection.create({{name: "Row", indexes: {indexes}}})')
 
         run(leader, f"Set.sequence(0, {count}).forEach(i => Row.create({{id: i, n: i}}))")

@@ -19,8 +19,19 @@ from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Malform
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query
 from faunadb.node.workers.pool import JOBS_WAITING_MAX, WorkerPool, worker_cpus
-from faunadb.node.workers.protocol import Job, decode_job, decode_result, encode_frame
+from faunadb.node.workers.protocol import (
+    PART_ITEMS_MAX,
+    Job,
+    JobResult,
+    decode_job,
+    decode_result,
+    encode_frame,
+    join_result,
+    split_result,
+)
 from faunadb.server.system import SystemClock
+from faunadb.store.effects import Effects, ReadSet
+from faunadb.store.index_entries import DeferredKey
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
@@ -127,6 +138,21 @@ def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
             assert [7] == await pool.read("A.all().map(.n).toArray()")
 
     asyncio.run(run())
+
+
+def test_large_effects_survive_the_transfer_in_parts() -> None:
+    keys = [b"%d" % n for n in range(2 * PART_ITEMS_MAX + 1)]
+    pairs = tuple((key, key + b"!") for key in keys)
+    deferred = ((DeferredKey(0, 1, b"t", b"v", (True,), 7), b"raw"),)
+    effects = Effects((1, 2), 1, 3, ReadSet(frozenset(keys[1:]), pairs[:9]), pairs, deferred)
+    result = JobResult(QueryResponse(200, b"1", "", 0, 0), effects)
+
+    steps = join_result(decode_result(encode_frame(split_result(result))[4:]))
+
+    assert [None] * 3 == [next(steps) for _ in range(3)]
+    with pytest.raises(StopIteration) as end:
+        next(steps)
+    assert result == end.value.value
 
 
 def test_invalid_request_does_not_restart_worker(root: Path) -> None:

@@ -38,7 +38,15 @@ from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.feeds import DEADLINE_FRACTION
 from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.workers.protocol import LENGTH, READY, Job, JobResult, decode_job, encode_frame
+from faunadb.node.workers.protocol import (
+    LENGTH,
+    READY,
+    Job,
+    JobResult,
+    decode_job,
+    encode_frame,
+    split_result,
+)
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.memory import worker_limits
 from faunadb.server.system import SystemClock, SystemRandom
@@ -149,7 +157,7 @@ class _Worker:
                 result = self._language.evaluate_write_on_state(
                     job.query, self._schemas, reader, at, job.term
                 )
-                return JobResult(*result)
+                return split_result(JobResult(*result))
             root = self._language.view(reader, schema_of, job.ts, ids.generate)
             return JobResult(self._language.execute(job.query, root, budget)[0])
         finally:

@@ -48,6 +48,7 @@ from faunadb.node.workers.protocol import (
     JobResult,
     decode_result,
     encode_frame,
+    join_result,
 )
 from faunadb.ports import Clock
 
@@ -266,7 +267,7 @@ class WorkerPool:
                 (length,) = LENGTH.unpack(await worker.reader.readexactly(LENGTH.size))
                 if length > JOB_BYTES_MAX:
                     return TooManyPending(_WORKER_DIED_MESSAGE)
-                done = decode_result(await worker.reader.readexactly(length))
+                done = await _decode_in_steps(await worker.reader.readexactly(length))
                 outcome = decode_refusal(done.refusal) if done.response is None else done
                 worker.is_exhausted = done.is_exhausted
                 return outcome
@@ -288,6 +289,18 @@ class _Worker(msgspec.Struct):
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
     is_exhausted: bool = False  # must not be given another job
+
+
+async def _decode_in_steps(body: bytes) -> JobResult:
+    """Decode a result, and let the event loop run between its parts. Raises `Malformed`."""
+    steps = join_result(decode_result(body))
+    try:
+        while True:
+            next(steps)
+            await asyncio.sleep(0)
+    except StopIteration as end:
+        result: JobResult = end.value
+        return result
 
 
 async def _wait_until_ready(worker: _Worker) -> None:

@@ -6,15 +6,18 @@ program, but frames are still validated because a worker can be killed in the mi
 """
 
 import struct
+from collections.abc import Generator
 
 import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query
-from faunadb.store.effects import Effects
+from faunadb.store.effects import Effects, ReadSet
+from faunadb.store.index_entries import DeferredKey
 
 JOB_BYTES_MAX = 64 * 1024 * 1024
+PART_ITEMS_MAX = 2000  # of each kind; decoding a part takes a few milliseconds
 LENGTH = struct.Struct("<I")
 READY = b"\x06"
 _encoder = msgspec.msgpack.Encoder()
@@ -40,13 +43,62 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     """A job's response and, for a write, its effects. Without a response, `refusal` is set.
 
     `refusal` is encoded by `error_codec`. `is_exhausted` means that the worker reached its memory
-    limit and must be replaced.
+    limit and must be replaced. `parts` holds the reads and writes that `split_result` has moved out
+    of `effects`.
     """
 
     response: QueryResponse | None = None
     effects: Effects | None = None
     refusal: bytes = b""
     is_exhausted: bool = False
+    parts: tuple[bytes, ...] = ()
+
+
+class _Part(msgspec.Struct, frozen=True, array_like=True):
+    points: tuple[bytes, ...]
+    ranges: tuple[tuple[bytes, bytes], ...]
+    writes: tuple[tuple[bytes, bytes], ...]
+    deferred: tuple[tuple[DeferredKey, bytes], ...]
+
+
+def split_result(result: JobResult) -> JobResult:
+    """Encode large effects in parts, so that the member's event loop can pause between them."""
+    effects = result.effects
+    if effects is None:
+        return result
+    points, ranges = tuple(effects.reads.points), effects.reads.ranges
+    count = max(len(points), len(ranges), len(effects.writes), len(effects.deferred))
+    if count <= PART_ITEMS_MAX:
+        return result
+    slices = [slice(start, start + PART_ITEMS_MAX) for start in range(0, count, PART_ITEMS_MAX)]
+    parts = [_Part(points[s], ranges[s], effects.writes[s], effects.deferred[s]) for s in slices]
+    rest = msgspec.structs.replace(effects, reads=ReadSet(), writes=(), deferred=())
+    return msgspec.structs.replace(result, effects=rest, parts=tuple(map(_encoder.encode, parts)))
+
+
+def join_result(result: JobResult) -> Generator[None, None, JobResult]:
+    """Undo `split_result`, and yield after each part. Raises `Malformed`."""
+    if result.effects is None or not result.parts:
+        return result
+    points: set[bytes] = set()
+    ranges: list[tuple[bytes, bytes]] = []
+    writes: list[tuple[bytes, bytes]] = []
+    deferred: list[tuple[DeferredKey, bytes]] = []
+    for raw in result.parts:
+        try:
+            part = msgspec.msgpack.decode(raw, type=_Part)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise Malformed(f"cannot decode a part of a worker result: {error}") from error
+        points.update(part.points)
+        ranges += part.ranges
+        writes += part.writes
+        deferred += part.deferred
+        yield
+    reads = ReadSet(frozenset(points), tuple(ranges))
+    effects = msgspec.structs.replace(
+        result.effects, reads=reads, writes=tuple(writes), deferred=tuple(deferred)
+    )
+    return msgspec.structs.replace(result, effects=effects, parts=())
 
 
 def encode_frame(message: Job | JobResult) -> bytearray:
