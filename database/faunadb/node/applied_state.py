@@ -141,6 +141,10 @@ class AppliedState:
         return self._flush_steps is not None
 
     @property
+    def unstored_bytes(self) -> int:
+        return sum(len(entry.raw) for entry in self._unflushed)
+
+    @property
     def is_backlogged(self) -> bool:
         return self.is_flushing and (
             len(self._unflushed) >= BACKLOG_ENTRIES_MAX or self._waiting_bytes >= BACKLOG_BYTES_MAX

@@ -80,6 +80,7 @@ STATUS_EVERY_TICKS = 100
 TIMEOUT_CHECK_EVERY_TICKS = 10
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
+TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in about 40 ms at most.
 
 
 class State(Protocol):
@@ -101,6 +102,11 @@ class State(Protocol):
     @property
     def is_flushing(self) -> bool:
         """Whether a flush has run out of time, so that `continue_flush` must be called."""
+        ...
+
+    @property
+    def unstored_bytes(self) -> int:
+        """The size of the applied entries that have not reached the store."""
         ...
 
     @property
@@ -255,8 +261,7 @@ class Member:
         """Advance the timers by `TICK_S` and run the periodic work that is due."""
         self._ticks += 1
         self._flush_state()
-        if self.leadership is None and self.core.role is Role.LEADER:
-            self._become_leader()
+        if self.leadership is None and self.core.role is Role.LEADER and self._become_leader():
             self.router.leader_changed()
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
         if stall_ticks != self._stall_ticks:
@@ -544,7 +549,7 @@ class Member:
             self._cluster_clock.record(self.own_id, wall_us, time)
             self._feature_levels.record(self.own_id, level)
             self._steer_clock()
-        elif self.core.leader:
+        elif self.leader:
             status = MemberStatus(
                 self.core.term, wall_us, level, self.admission.local_level(), time
             )
@@ -620,8 +625,15 @@ class Member:
             if self.core.leader not in {NO_MEMBER, self.own_id}:
                 self.send(self.core.leader, HashReport(index, state_hash))
 
-    def _become_leader(self) -> None:
+    def _become_leader(self) -> bool:
+        """Start evaluating writes, or return False if the inherited entries are too large.
+
+        Loading those into the tip would delay the first heartbeats and cause another election
+        (safety rule 29). Raft commits them meanwhile, and a later tick finds them in the store.
+        """
         tail = self.core.entries_after(self.state.applied)
+        if self.state.unstored_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
+            return False
         highest_us = self.state.highest_us(tail)
         self._feature_levels.reset()
         self.leadership = Leader(
@@ -641,6 +653,7 @@ class Member:
             self.leadership.lease_granted()
         else:
             self.leadership.lease(self.own_id, self._process)
+        return True
 
     def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:

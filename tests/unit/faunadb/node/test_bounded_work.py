@@ -12,7 +12,8 @@ import pytest
 
 from faunadb.fql import compile as compile_module
 from faunadb.fql.syntax.parser import parse_lambda
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import QueryResponse, Transaction
+from faunadb.node import member as member_module
 from faunadb.node.applied_state import BACKLOG_ENTRIES_MAX
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
@@ -447,6 +448,32 @@ def test_staged_transaction_is_resent_after_leadership_is_lost(
 
     assert (1, None) == (finish(leader, read), finish(leader, large))
     assert 1100 == run(leader, "Job.all().count()")
+
+
+def test_new_leader_does_not_load_large_inherited_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It serves queries once Raft has committed those entries and they are in the store."""
+    old = start(3)
+    cluster = old.cluster
+    monkeypatch.setattr(member_module, "TAIL_BYTES_MAX", 1000)
+    for host in cluster.hosts:
+        host.log.stalled = True
+    old.submit(query("Set.sequence(0, 50).forEach(n => Job.create({n: n}))"))
+    cluster.pump()
+    cluster.isolate(old)
+    for host in cluster.others(old):
+        host.log.stalled = False
+    load, loaded = Overlay.load, list[Any]()
+
+    def record_load(overlay: Overlay, tail: Any) -> None:
+        loaded.extend(payload for _, payload in tail if isinstance(payload, Transaction))
+        load(overlay, tail)
+
+    monkeypatch.setattr(Overlay, "load", record_load)
+
+    new = cluster.elect(after=old)
+
+    assert not loaded
+    assert 51 == run(new, "Job.create({})\nJob.all().count()")
 
 
 def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
