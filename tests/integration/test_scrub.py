@@ -16,6 +16,7 @@ from support.process.cluster import (
     CONNECTION_ERRORS,
     SECRET,
     MemberProcess,
+    cluster,
     free_addresses,
     wait_until,
 )
@@ -120,8 +121,6 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
     for text in ("Small.sorted().first()", 'Small.create({s: "new"})'):
         assert "c.update({})" in member.query(text).body["error"]["message"]
     assert 1 == member.query('Small.byS("s1").count()').data
-    metric = "\nfaunadb_collation_mismatch_indexes "
-    assert f"{metric}2.0" in member.admin("/metrics").body
 
     page = (Path(__file__).parents[2] / "docs/how-to/upgrade.md").read_text()
     rebuild, status = re.findall(r"shell orders -c '(Collection.*)'", page)
@@ -131,8 +130,32 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
     assert 200 == member.query('Small.create({s: "t"})').status
     assert ["t", "s2", "s1", "s0"] == member.query("Small.sorted().map(.s).toArray()").data
     assert [200, "s99"] == member.query("[Large.sorted().count(), Large.sorted().first()!.s]").data
-    wait_until(lambda: f"{metric}0.0" in member.admin("/metrics").body, "the metric is reset")
-    assert 2 == member.log.read_text().count("collation_mismatch")
+
+
+@pytest.mark.extended
+def test_collation_mismatch_is_a_metric_until_the_index_is_rebuilt(tmp_path: Path) -> None:
+    with cluster(1) as members:
+        (member,) = members.members
+
+        def reports(count: int) -> bool:
+            return (
+                f"\nfaunadb_collation_mismatch_indexes {count}.0" in member.admin("/metrics").body
+            )
+
+        create = 'Collection.create({name: "A", indexes: {sorted: {values: [{field: ".s"}]}}})'
+        assert member.query(create).data
+        assert reports(0)
+        member.kill()
+        (tmp_path / "sitecustomize.py").write_text(OTHER_COLLATION)
+        member.environment = {"PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])}
+        member.start()
+        members.leader()
+        wait_until(lambda: reports(1), "the mismatch is reported")
+
+        assert member.query("A.definition.update({})").data
+
+        wait_until(lambda: reports(0), "the metric is reset")
+        assert 1 == member.log.read_text().count("collation_mismatch")
 
 
 def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) -> None:

@@ -23,6 +23,13 @@ pytestmark = pytest.mark.process
 VOLUME_BYTES = 128 * MIB
 BLOB = "x" * 100_000
 PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on a busy machine
+# A member whose compactions last long enough to be observed.
+SLOW_COMPACTION = f"""
+import runpy
+from faunadb.server import snapshot_manager
+snapshot_manager.OLD_STATE_GRACE_S *= 6
+runpy.run_path({short_history.__file__!r}, run_name="__main__")
+"""
 
 
 @contextlib.contextmanager
@@ -189,7 +196,9 @@ def test_members_of_a_full_cluster_can_be_replaced_and_removed(tmp_path: Path) -
 @pytest.mark.extended
 def test_members_compact_automatically_one_at_a_time(tmp_path: Path) -> None:
     """All three state files become mostly empty with the same log entry."""
-    with small_cluster(tmp_path, 3) as members:
+    with small_cluster(
+        tmp_path, 3, program=(sys.executable, "-P", "-c", SLOW_COMPACTION)
+    ) as members:
         leader = members.leader()
         query(leader, 'Collection.create({name: "A", history_days: 0}).name')
         query(leader, "Set.sequence(0, 60).forEach(n => A.create({b: b}))", b=BLOB)

@@ -187,9 +187,9 @@ def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
             yield ((error_path,), message)
     if is_long("".join(indexed.values())):
         message = (
-            f"The indexed computed fields ({', '.join(indexed)}) are too long. Together they may "
-            f"have {CHARS_ON_LOOP_MAX} characters, and {PUNCTUATION_ON_LOOP_MAX} that are not "
-            "ASCII letters, digits or spaces. Shorten them, or store the values in the document."
+            f"The indexed computed fields ({', '.join(indexed)}) are too long. Their total length "
+            f"is limited to {CHARS_ON_LOOP_MAX} characters and {PUNCTUATION_ON_LOOP_MAX} "
+            "punctuation marks. Shorten them, or store the values in the document."
         )
         yield ((("computed_fields",),), message)
 

@@ -16,7 +16,6 @@ from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_errors import find_mismatches, type_text
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
-from faunadb.fql.runtime.compile_budget import CHARS_ON_LOOP_MAX, PUNCTUATION_ON_LOOP_MAX, is_long
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import Runtime
@@ -49,10 +48,6 @@ _SCHEMA_COLLECTIONS = frozenset(
     }
 )
 _SECRET_TYPES = frozenset({"Key", "Token", "Credential"})
-_LONG_INDEXED_FIELD = (
-    f"A computed field in an index or constraint is limited to {CHARS_ON_LOOP_MAX} characters and "
-    f"{PUNCTUATION_ON_LOOP_MAX} punctuation marks. Shorten it, or store the value in the document."
-)
 _SCHEMA_BYTES_ON_LOOP_MAX = 128 * 1024  # in the units of `Schema.size_bytes`
 _CHECK_STEPS = 200  # The cost of walking the field types of one definition.
 
@@ -217,18 +212,12 @@ def _default_problems(
 def _index_problems(
     data: dict[str, Any], known: tuple[Runtime, frozenset[str], frozenset[str]]
 ) -> Iterator[Problem]:
-    """Check that indexed computed fields are short, since index builds run on the event loop.
-
-    If type checking is on, also check that they depend only on their document.
-    """
+    """Check that indexed computed fields depend only on their document, if type checking is on."""
     rt, types, functions = known
     computed = data.get("computed_fields", {})
-    for name in sorted(_indexed_fields(data) & computed.keys()) if computed else ():
-        if is_long(computed[name]["body"]):
-            yield "", _LONG_INDEXED_FIELD, name
-            continue
-        if not rt.context.typechecked:
-            continue
+    if not (rt.context.typechecked and computed):
+        return
+    for name in sorted(_indexed_fields(data) & computed.keys()):
         body = parse_expression(computed[name]["body"])
         for operation in sorted(
             set(_forbidden_operations(body, computed.keys(), types, functions))

@@ -520,7 +520,7 @@ def test_large_signature_is_never_parsed_on_event_loop() -> None:
 
 
 @pytest.mark.parametrize(("terms", "status"), [('"a"', 200), ('"a", "b"', 400)])
-def test_long_computed_fields_cannot_be_indexed(terms: str, status: int) -> None:
+def test_total_length_of_indexed_computed_fields_is_limited(terms: str, status: int) -> None:
     """An index build would compile them on the event loop. The limit is on their total length."""
     leader = start()
     field = '{body: "doc => [' + "1," * 2100 + '2].length"}'
