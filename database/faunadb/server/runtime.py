@@ -119,18 +119,7 @@ class RunningMember:
         self._flusher = Flusher(
             lambda: self.directory.engine, self.directory.invalidate_state, self.fatal
         )
-        self.snapshots = SnapshotManager(
-            self.directory,
-            opener.files,
-            self.wal,
-            self._flusher,
-            transfer=transfer,
-            swapped=self._on_state_swapped,
-            verify_hash=self.state.verify_hash,
-            act=self._act,
-            on_fatal=self.fatal,
-            log_mib_min=settings.tuning.snapshot_log_mib,
-        )
+        self.snapshots = self._create_snapshot_manager(settings, transfer)
         boot_id = current_boot(settings.pod_uid).boot_id
         self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)
         member = Member(
@@ -148,6 +137,22 @@ class RunningMember:
         )
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time)
+
+    def _create_snapshot_manager(
+        self, settings: MemberSettings, transfer: Transfer | None
+    ) -> SnapshotManager:
+        return SnapshotManager(
+            self.directory,
+            self._files,
+            self.wal,
+            self._flusher,
+            transfer=transfer,
+            swapped=self._on_state_swapped,
+            verify_hash=self.state.verify_hash,
+            act=self._act,
+            on_fatal=self.fatal,
+            log_mib_min=settings.tuning.snapshot_log_mib,
+        )
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
