@@ -159,7 +159,9 @@ def test_missing_size_counter_is_recounted() -> None:
     harness.define(1024, {"name": "A"})
     record = harness.machine.record
     with harness.kv.write() as writer:
-        writer.put_many([metadata_pair(msgspec.structs.replace(record, stored_bytes=0))])
+        writer.put_many(
+            [metadata_pair(msgspec.structs.replace(record, stored_bytes=0, key_bytes=0))]
+        )
 
     assert record.stored_bytes > 0
     assert record == StateMachine(harness.kv).record
