@@ -117,6 +117,7 @@ nav:
       - explanation/time.md
       - explanation/authorization.md
       - explanation/failure-handling.md
+      - explanation/untrusted-clients.md
       - explanation/performance.md
   - Internals:
       - internals/safety.md

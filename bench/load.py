@@ -14,6 +14,7 @@ from typing import cast
 
 import uvloop
 
+SECRET = "test-root-secret-4kP9zQ7m"
 WARMUP_S = 1.0
 LENGTH = re.compile(rb"\r\ncontent-length: (\d+)", re.IGNORECASE)
 HEAD_END = b"\r\n\r\n"
@@ -33,7 +34,7 @@ def request(template: list[object]) -> bytes:
     """Return the HTTP request for a query template."""
     body = json.dumps({"query": {"fql": template}}, separators=(",", ":")).encode()
     head = (
-        "POST /query/1 HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer secret\r\n"
+        f"POST /query/1 HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer {SECRET}\r\n"
         f"x-format: tagged\r\ncontent-length: {len(body)}\r\n\r\n"
     )
     return head.encode() + body

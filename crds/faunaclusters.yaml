@@ -405,6 +405,17 @@ spec:
                       x-kubernetes-validations:
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
                           message: idleTimeout must be between 1s and 24h
+                    corsOrigins:
+                      description: >-
+                        The origins of the web pages that may use the client API, such as
+                        `https://app.example`, or `*` for all. If omitted, requests from web pages
+                        are refused. Other clients are not affected.
+                      type: array
+                      maxItems: 64
+                      items:
+                        type: string
+                        maxLength: 300
+                        pattern: ^(\*|[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?)$
                     shutdownDelay:
                       description: >-
                         How long a terminating member keeps serving while it is removed from the
@@ -523,7 +534,8 @@ spec:
                     rootSecret:
                       description: >-
                         The Secret that holds the root secret, which grants admin access to the
-                        database. This field is immutable.
+                        database. Members refuse to start with a root secret of fewer than 16
+                        characters. This field is immutable.
                       type: object
                       default: {}
                       x-kubernetes-validations:

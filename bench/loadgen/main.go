@@ -229,7 +229,7 @@ func (f *fauna) read(key int64) error {
 
 func (f *fauna) exchange() error {
 	f.head.Reset()
-	fmt.Fprintf(&f.head, "POST /query/1 HTTP/1.1\r\nhost: %s\r\nauthorization: Bearer secret\r\nx-format: tagged\r\ncontent-length: %d\r\n\r\n", f.address, f.body.Len())
+	fmt.Fprintf(&f.head, "POST /query/1 HTTP/1.1\r\nhost: %s\r\nauthorization: Bearer test-root-secret-4kP9zQ7m\r\nx-format: tagged\r\ncontent-length: %d\r\n\r\n", f.address, f.body.Len())
 	f.head.Write(f.body.Bytes())
 	_ = f.socket.SetDeadline(time.Now().Add(requestTimeout))
 	if _, err := f.socket.Write(f.head.Bytes()); err != nil {

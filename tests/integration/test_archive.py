@@ -26,6 +26,7 @@ from support.process.cluster import (
     DIE_WITH_PARENT,
     LOGS,
     PROGRAM,
+    SECRET,
     Cluster,
     MemberAddress,
     MemberProcess,
@@ -236,7 +237,7 @@ def check_restore_to_time(
     )
     assert (0, first) == (code, result["txn_ts"])
     make_certificates(folder / "tls", source.cluster_id, [address])
-    (folder / "root-secret").write_text("secret")
+    (folder / "root-secret").write_text(SECRET)
     args = serve_arguments(folder, source.cluster_id, address)
     args[args.index("--incarnation") + 1] = "2"
     args[args.index("--member-id") + 1] = "9"

@@ -16,7 +16,7 @@ import pytest
 from fauna_client import AsyncClient, Client, Document, Module, QueryError, Reference, fql
 from faunadb_sim.history import Outcome
 from support.e2e.workload import Workload
-from support.process.cluster import cluster, free_addresses
+from support.process.cluster import SECRET, cluster, free_addresses
 
 pytestmark = pytest.mark.process
 TIMEOUT_S = 60.0
@@ -26,10 +26,10 @@ NEVER_WRITTEN = -1  # the workload writes only positive numbers
 class DevServer:
     """A `faunadb dev` process that can be restarted with the same port and data directory."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, secret: str = "secret") -> None:
         # Not an ephemeral port: an outgoing connection could take it while the server is down.
         (self._address,) = free_addresses(1)
-        self._folder = folder
+        self._folder, self._secret = folder, secret
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -39,9 +39,10 @@ class DevServer:
     def start(self) -> None:
         listen = f"{self._address.host}:{self._address.client_port}"
         data = str(self._folder / "data")
+        options = ["--listen", listen, "--data-dir", data, "--secret", self._secret]
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "faunadb", "dev", "--listen", listen, "--data-dir", data],
+                [sys.executable, "-m", "faunadb", "dev", *options],
                 stdout=log,
                 stderr=log,
             )
@@ -138,7 +139,7 @@ def test_async_client_runs_concurrent_queries(dev: DevServer) -> None:
 
 def test_history_is_linearizable_across_server_kills(dev: DevServer) -> None:
     """No acknowledged write is lost or applied twice, and the checker rejects a bad history."""
-    with Workload([dev.url], clients=12) as workload:
+    with Workload([dev.url], "secret", clients=12) as workload:
         for _ in range(2):
             workload.run_until(writes=200)
             with workload.fault("kill -9") as fault:
@@ -166,7 +167,10 @@ def test_history_is_linearizable_across_server_kills(dev: DevServer) -> None:
 def test_client_discovers_members_and_survives_leader_kills() -> None:
     with cluster(3) as members:
         endpoints = [member.address.endpoint for member in members.members]
-        with Client(endpoints[0]) as client, Workload(endpoints, clients=12) as workload:
+        with (
+            Client(endpoints[0], secret=SECRET) as client,
+            Workload(endpoints, clients=12) as workload,
+        ):
             assert 3 == client.get_node_count()
             for number in range(3):
                 workload.run_until(writes=300)
@@ -188,7 +192,7 @@ def test_client_discovers_members_and_fails_over_with_https() -> None:
         first = members.followers()[0]
         url = first.address.endpoint.replace("http:", "https:")
         ca_file = str(members.folder / "tls" / "ca.crt")
-        with Client(url, secret="secret", ca_file=ca_file, query_timeout=TIMEOUT_S) as client:
+        with Client(url, secret=SECRET, ca_file=ca_file, query_timeout=TIMEOUT_S) as client:
             assert 3 == client.get_node_count()
             first.kill()
             assert 2 == client.query("1 + 1")

@@ -78,7 +78,12 @@ def test_go_driver(shared_cluster: Cluster, number: int) -> None:
     """Also covers event feeds and streams."""
     command = [str(golang.program()), shared_cluster[number].address.endpoint, f"Go{number}"]
     completed = subprocess.run(
-        command, capture_output=True, text=True, timeout=2 * TIMEOUT_S, check=False
+        command,
+        env={"FAUNA_SECRET": SECRET},
+        capture_output=True,
+        text=True,
+        timeout=2 * TIMEOUT_S,
+        check=False,
     )
 
     expected = "documents\nsets\nlanguage\nevents\n"
@@ -101,7 +106,7 @@ def test_acknowledged_write_is_immediately_visible_on_other_members(
 
 def test_drivers_work_with_dev_server(tmp_path: Path) -> None:
     """The Python and JavaScript drivers work, and the data survives SIGKILL."""
-    dev = DevServer(tmp_path)
+    dev = DevServer(tmp_path, SECRET)
     dev.start()
     try:
         script = Path(__file__).parents[1] / "support/process/drivers.cjs"

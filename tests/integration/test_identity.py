@@ -115,12 +115,15 @@ def test_usage_errors_exit_with_64(shared_cluster: Cluster, tmp_path: Path) -> N
     member = shared_cluster.members[0]
     empty = tmp_path / "empty"
     empty.touch()
+    weak = tmp_path / "weak"
+    weak.write_text("secret")
     wrong = [
         ["serve"],
         ["no-such-command"],
         ["dev", "--listen", "nowhere"],
         with_option(member, "--cluster-id", "xyz"),
         with_option(member, "--root-secret-file", str(empty)),
+        with_option(member, "--root-secret-file", str(weak)),
         with_option(member, "--member-id", "0"),
     ]
 

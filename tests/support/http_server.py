@@ -11,6 +11,7 @@ import msgspec
 import uvloop
 
 from faunadb.api.auth.header import Authenticator
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.ports import PingScope
 from faunadb.api.transport.server import HttpServer
@@ -121,12 +122,17 @@ class FakeDatabase:
 class ServerThread:
     """An `HttpServer` on 127.0.0.1 with its own thread and event loop."""
 
-    def __init__(self, limits: Limits | None = None, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self,
+        limits: Limits | None = None,
+        tls: ssl.SSLContext | None = None,
+        browsers: BrowserPolicy | None = None,
+    ) -> None:
         self.database = FakeDatabase()
         self.tls = tls
         self.port = 0
         self.http_server: HttpServer
-        self._limits = limits
+        self._limits, self._browsers = limits, browsers
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -142,7 +148,9 @@ class ServerThread:
     async def _main(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
-        self.http_server = HttpServer(self.database, Authenticator("secret"), self._limits)
+        self.http_server = HttpServer(
+            self.database, Authenticator("secret"), self._limits, self._browsers
+        )
         self.port = await self.http_server.start("127.0.0.1", 0, self.tls)
         async with asyncio.TaskGroup() as group:
             background = group.create_task(self.http_server.run())
@@ -187,9 +195,11 @@ class ServerThread:
 
 @contextlib.contextmanager
 def running_server(
-    limits: Limits | None = None, tls: ssl.SSLContext | None = None
+    limits: Limits | None = None,
+    tls: ssl.SSLContext | None = None,
+    browsers: BrowserPolicy | None = None,
 ) -> Iterator[ServerThread]:
-    server = ServerThread(limits, tls)
+    server = ServerThread(limits, tls, browsers)
     server.start()
     try:
         yield server

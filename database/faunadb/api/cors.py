@@ -1,13 +1,19 @@
-"""Cross-origin resource sharing (CORS) for browser clients.
+"""The rules for web pages: cross-origin resource sharing (CORS) and DNS rebinding.
 
-Every origin is allowed. That is safe because access depends only on the secret, which a browser
-never adds automatically. Responses echo the request's origin and allow Fauna's headers and any
-others that a preflight requests.
+A request from an origin that is not allowed is refused before it is routed. Omitting the response
+headers would not be enough, because a browser sends a simple POST without a preflight request.
+
+`faunadb dev` has a well-known secret, so it also checks the Host header. A page that makes its own
+domain resolve to 127.0.0.1 counts as the same origin, and sends no Origin header with a GET.
 """
+
+import ipaddress
+import re
+from dataclasses import dataclass
 
 import msgspec
 
-from faunadb.api.responses import Headers, Response
+from faunadb.api.responses import Headers, Response, protocol_error
 from faunadb.api.streams import StreamingResponse
 
 ALLOWED_HEADERS = (
@@ -20,6 +26,68 @@ ALLOWED_HEADERS = (
 )  # fmt: skip
 ALLOWED_METHODS = "GET, POST, PUT, PATCH, DELETE"
 PREFLIGHT_S_MAX = 86_400
+ANY_ORIGIN = "*"
+_ORIGIN = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
+_LOOPBACK_ORIGIN = re.compile(r"https?://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]{1,5})?")
+_DEFAULT_PORT = re.compile(r"(?:(http://.*):80|(https://.*):443)")
+_PORT = re.compile(r":[0-9]*$")
+_PRIVATE_DOMAINS = (".localhost", ".internal")  # reserved, so no public DNS server controls them
+
+
+@dataclass(frozen=True)
+class BrowserPolicy:
+    """The web pages that may use the client port. By default there are none.
+
+    `origins` holds results of `parse_origin`. With `is_development`, pages on the loopback address
+    are allowed too, and a public DNS name in the Host header must be one of `hosts`.
+    """
+
+    origins: frozenset[str] = frozenset()
+    is_development: bool = False
+    hosts: frozenset[str] = frozenset()
+
+    def refusal(self, headers: dict[str, str]) -> Response | None:
+        """Return the 403 response if the request may come from a foreign page."""
+        origin = headers.get("origin")
+        if origin is not None and not self._allows_origin(origin):
+            text = (
+                f"Requests from the origin {origin[:200]} are not allowed. Add it with "
+                "--cors-origin, or to spec.server.corsOrigins on Kubernetes."
+            )
+            return protocol_error(403, "forbidden", text)
+        if self.is_development:
+            host = _PORT.sub("", headers.get(":authority", headers.get("host", ""))[:300]).lower()
+            if not self._allows_host(host):
+                text = f"Requests for the host {host} are not allowed. Add it with --allow-host."
+                return protocol_error(403, "forbidden", text)
+        return None
+
+    def _allows_origin(self, origin: str) -> bool:
+        if origin in self.origins or ANY_ORIGIN in self.origins:
+            return True
+        return self.is_development and _LOOPBACK_ORIGIN.fullmatch(origin) is not None
+
+    def _allows_host(self, host: str) -> bool:
+        if "." not in host or host in self.hosts or host.endswith(_PRIVATE_DOMAINS):
+            return True  # a name without a dot is local, such as that of a container
+        try:
+            ipaddress.ip_address(host.strip("[]"))
+        except ValueError:
+            return False
+        return True
+
+
+def parse_origin(text: str) -> str:
+    """Return an origin in the form that browsers send. Raises ValueError.
+
+    >>> parse_origin("https://App.example:443")
+    'https://app.example'
+    """
+    origin = text.lower()
+    if origin != ANY_ORIGIN and not _ORIGIN.fullmatch(origin):
+        raise ValueError(f"expected SCHEME://HOST[:PORT] without a path, or *, got {text!r}")
+    found = _DEFAULT_PORT.fullmatch(origin)
+    return origin if found is None else found[1] or found[2]
 
 
 def with_cors_headers(
@@ -54,5 +122,5 @@ def _allow_origin_headers(origin: str) -> Headers:
     allowed_origin = origin if origin.isascii() and origin.isprintable() else "null"
     return (
         ("access-control-allow-origin", allowed_origin),
-        ("access-control-allow-credentials", "true"),
+        ("vary", "origin"),
     )

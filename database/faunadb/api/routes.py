@@ -16,7 +16,7 @@ import msgspec
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
 from faunadb.api.auth.jwt import KeyProvider
-from faunadb.api.cors import preflight, with_cors_headers
+from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
@@ -78,9 +78,12 @@ class Routes:
         streams: Streams,
         keys: KeyProvider,
         query_s: float = Limits.query_s,
+        *,
+        browsers: BrowserPolicy | None = None,
     ) -> None:
         self._timeout_ms_max = round(query_s * 1000)
         self._database = database
+        self._browsers = browsers or BrowserPolicy()
         self.gate = Gate(database, authenticator, keys)
         self.streams = streams
         self._handlers = {
@@ -91,6 +94,9 @@ class Routes:
     def handle(self, request: Request, respond: Respond) -> None:
         """Handle `request` and call `respond` once. No client input can make this raise."""
         path, _, query_string = request.target.partition("?")
+        if (refusal := self._browsers.refusal(request.headers)) is not None:
+            respond(refusal)
+            return
         if request.method == "OPTIONS":
             respond(preflight(request.headers))
             return

@@ -47,6 +47,26 @@ class _AddressType(click.ParamType[Address]):
 ADDRESS = _AddressType()
 
 
+def _parse_origins(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> list[str]:
+    from faunadb.api.cors import parse_origin  # noqa: PLC0415 - keeps --help fast
+
+    try:
+        return [parse_origin(text) for text in texts]
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+CORS_ORIGIN_OPTION = click.option(
+    "--cors-origin",
+    "cors_origins",
+    multiple=True,
+    metavar="ORIGIN",
+    callback=_parse_origins,
+    help="Origin of web pages that may use the client API, such as https://app.example, or * for "
+    "all. Repeat for each origin.",
+)
+
+
 def main() -> None:
     """Run the command line. Usage errors exit with code 64."""
     try:
@@ -89,11 +109,26 @@ def commands() -> None:
     show_default=True,
     help="Root secret with which clients authenticate.",
 )
-def dev(data_dir: Path, listen: Address, secret: str) -> None:
-    """Run a single-member database for local development."""
+@CORS_ORIGIN_OPTION
+@click.option(
+    "--allow-host",
+    "hosts",
+    multiple=True,
+    metavar="NAME",
+    help="DNS name by which clients may reach the server. IP addresses, names without a dot and "
+    "names under .localhost and .internal are always allowed. Repeat for each name.",
+)
+def dev(
+    data_dir: Path, listen: Address, secret: str, cors_origins: list[str], hosts: tuple[str, ...]
+) -> None:
+    """Run a single-member database for local development.
+
+    Web pages can use it only if they are served from localhost or listed with --cors-origin.
+    """
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
-    run_program(lambda: uvloop.run(run_dev(dev_settings(data_dir, listen, secret))))
+    settings = dev_settings(data_dir, listen, secret)
+    run_program(lambda: uvloop.run(run_dev(settings, cors_origins, hosts)))
 
 
 @commands.command()
@@ -141,8 +176,10 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
     "--root-secret-file",
     required=True,
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="File that contains the root secret. It must be the same on all members.",
+    help="File that contains the root secret, of at least 16 characters. It must be the same "
+    "on all members.",
 )
+@CORS_ORIGIN_OPTION
 @click.option(
     "--api-listen",
     type=ADDRESS,

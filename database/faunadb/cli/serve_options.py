@@ -5,7 +5,7 @@ import uuid
 from dataclasses import fields
 from typing import Any
 
-from faunadb.api.auth.header import ROOT_KEY_FORMAT, is_valid_root_secret
+from faunadb.api.auth.header import ROOT_KEY_FORMAT, is_valid_root_secret, root_secret_weakness
 from faunadb.raft.entries import MemberId
 from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.settings import MemberSettings, RecoverSingle, Tuning
@@ -21,6 +21,8 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
     secret = options["root_secret_file"].read_text().strip()
     if not is_valid_root_secret(secret):
         fail(USAGE, "usage", f"{options['root_secret_file']}: {ROOT_KEY_FORMAT}")
+    if weakness := root_secret_weakness(secret):
+        fail(USAGE, "usage", f"{options['root_secret_file']}: {weakness}")
     return MemberSettings(
         data_dir=options["data_dir"],
         cluster_id=cluster_id,
@@ -38,6 +40,7 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         log_level=options["log_level"],
         tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),
         recovery=recovery,
+        cors_origins=frozenset(options["cors_origins"]),
     )
 
 

@@ -8,11 +8,13 @@ import asyncio
 import hashlib
 import signal
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 import click
 
 from faunadb.api.auth.header import ROOT_KEY_FORMAT, Authenticator, is_valid_root_secret
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.transport.server import HttpServer
 from faunadb.disk.crash_marker import enable_crash_marker
@@ -72,8 +74,10 @@ def exposure_warning(settings: MemberSettings) -> str:
     )
 
 
-async def run_dev(settings: MemberSettings) -> None:
-    """Serve until SIGTERM or SIGINT."""
+async def run_dev(settings: MemberSettings, origins: Iterable[str], hosts: Iterable[str]) -> None:
+    """Serve until SIGTERM or SIGINT. `origins` and `hosts` extend the `BrowserPolicy`."""
+    own_hosts = frozenset(map(str.lower, (settings.client_listen.host, *hosts)))
+    browsers = BrowserPolicy(frozenset(origins), is_development=True, hosts=own_hosts)
     started_s = time.monotonic()
     if warning := exposure_warning(settings):
         click.echo(warning, err=True)
@@ -84,7 +88,7 @@ async def run_dev(settings: MemberSettings) -> None:
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None
     )
     database = MemberDatabase("http", settings.client_listen.port)
-    http_server = HttpServer(database, Authenticator(settings.root_secret), limits)
+    http_server = HttpServer(database, Authenticator(settings.root_secret), limits, browsers)
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

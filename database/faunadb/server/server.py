@@ -20,6 +20,7 @@ from importlib.metadata import version
 
 from faunadb.api.admin import AdminServer
 from faunadb.api.auth.header import Authenticator
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.transport.server import HttpServer
 from faunadb.disk.crash_marker import enable_crash_marker
@@ -74,7 +75,12 @@ class MemberServer:
         limits = Limits(connections_max=clients_max)
         tuning = settings.tuning
         limits = replace(limits, idle_s=tuning.idle_timeout_s, query_s=tuning.query_timeout_s)
-        self._http_server = HttpServer(self._database, Authenticator(settings.root_secret), limits)
+        self._http_server = HttpServer(
+            self._database,
+            Authenticator(settings.root_secret),
+            limits,
+            BrowserPolicy(settings.cors_origins),
+        )
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(startup, self._context, http_state, self._drainer)

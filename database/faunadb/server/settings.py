@@ -74,3 +74,4 @@ class MemberSettings:
     log_level: Level = "info"
     tuning: Tuning = Tuning()
     recovery: RecoverSingle | None = None
+    cors_origins: frozenset[str] = frozenset()

@@ -141,6 +141,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     query_cache_entries: int | None = None
     change_cache_keys: int | None = None
     snapshot_log_size: str | None = None
+    cors_origins: tuple[str, ...] = ()
 
 
 class ServiceOptions(msgspec.Struct, frozen=True, rename="camel"):

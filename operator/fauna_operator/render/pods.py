@@ -161,7 +161,11 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         "name": CONTAINER,
         "image": desired.spec.image.reference,
         "imagePullPolicy": desired.spec.image.pull_policy,
-        "args": ["serve", *(f"{flag}={value}" for flag, value in arguments.items())],
+        "args": [
+            "serve",
+            *(f"{flag}={value}" for flag, value in arguments.items()),
+            *(f"--cors-origin={origin}" for origin in desired.spec.server.cors_origins),
+        ],
         "env": [
             {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
         ],

@@ -32,6 +32,7 @@ import msgspec
 from faunadb_sim.history import Kind, Operation, Outcome, to_lines
 from faunadb_sim.linearizable import Bank, check, check_order
 from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
+from support.process.cluster import SECRET
 
 ACKNOWLEDGED_MIN = 1000
 TIMEOUT_S = 300.0
@@ -83,7 +84,7 @@ class Workload:
     def __init__(
         self,
         endpoints: Sequence[str],
-        secret: str = "secret",
+        secret: str = SECRET,
         *,
         clients: int = 6,
         registers: int = 8,

@@ -42,7 +42,7 @@ DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--")  # killed when the st
 TIMEOUT_S = 60.0  # about twenty times the longest expected wait
 REQUEST_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.02
-SECRET = "secret"
+SECRET = "test-root-secret-4kP9zQ7m"
 T = TypeVar("T")
 CONNECTION_ERRORS = (OSError, http.client.HTTPException)
 

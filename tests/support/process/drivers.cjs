@@ -7,7 +7,7 @@ const {
 } = require("fauna");
 
 const [endpoint, name] = process.argv.slice(2);
-const client = new Client({ endpoint: new URL(endpoint), secret: "secret", long_type: "bigint" });
+const client = new Client({ endpoint: new URL(endpoint), secret: process.env.FAUNA_SECRET, long_type: "bigint" });
 const run = async (query) => (await client.query(query)).data;
 const items = fql([name]);
 

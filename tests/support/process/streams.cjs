@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { Client, EventSource, FaunaError, fql } = require("fauna");
 
 const [endpoint, name] = process.argv.slice(2);
-const client = new Client({ endpoint: new URL(endpoint), secret: "secret", max_attempts: 20 });
+const client = new Client({ endpoint: new URL(endpoint), secret: process.env.FAUNA_SECRET, max_attempts: 20 });
 const run = async (query) => (await client.query(query)).data;
 const items = fql([name]);
 const summarize = (events) => events.map((event) => [event.type, event.data.n]);

@@ -34,6 +34,7 @@ _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 ROOT_KEY_FORMAT = (
     "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
+ROOT_SECRET_CHARACTERS_MIN, ROOT_SECRET_DISTINCT_MIN = 16, 6
 HEADERS_CACHED_MAX = 256
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
 
@@ -132,6 +133,19 @@ def is_valid_root_secret(secret: str) -> bool:
     """
     is_text = secret.isascii() and secret.isprintable() and secret == secret.strip()
     return is_text and secret != "" and ":" not in secret
+
+
+def root_secret_weakness(secret: str) -> str:
+    """Return why `secret` is too easy to guess and what to do, or "" if it is acceptable."""
+    if len(secret) < ROOT_SECRET_CHARACTERS_MIN:
+        reason = f"it has fewer than {ROOT_SECRET_CHARACTERS_MIN} characters"
+    elif len(set(secret)) < ROOT_SECRET_DISTINCT_MIN:
+        reason = f"it has fewer than {ROOT_SECRET_DISTINCT_MIN} different characters"
+    elif any(secret[n:] == secret[:-n] for n in range(1, ROOT_SECRET_CHARACTERS_MIN * 3 // 4)):
+        reason = "it repeats a short text"
+    else:
+        return ""
+    return f"the root secret is too weak: {reason}. Generate one with `openssl rand -hex 32`"
 
 
 def _scoped(text: str) -> Secret | None:

@@ -13,6 +13,7 @@ from typing import cast
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
 from faunadb.api.routes import Routes
@@ -35,13 +36,22 @@ class HttpServer:
     """
 
     def __init__(
-        self, database: Database, authenticator: Authenticator, limits: Limits | None = None
+        self,
+        database: Database,
+        authenticator: Authenticator,
+        limits: Limits | None = None,
+        browsers: BrowserPolicy | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         limits = limits or Limits()
         self._keys = KeySets(self._loop.time)
         routes = Routes(
-            database, authenticator, Streams(database, limits), self._keys, limits.query_s
+            database,
+            authenticator,
+            Streams(database, limits),
+            self._keys,
+            limits.query_s,
+            browsers=browsers,
         )
         self.state = ServerState(routes, limits, self._loop.time)
         self._connections: set[_Connection] = set()

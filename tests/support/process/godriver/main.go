@@ -152,7 +152,7 @@ func events(d driver) {
 }
 
 func main() {
-	client := fauna.NewClient("secret", fauna.DefaultTimeouts(), fauna.URL(os.Args[1]))
+	client := fauna.NewClient(os.Getenv("FAUNA_SECRET"), fauna.DefaultTimeouts(), fauna.URL(os.Args[1]))
 	d := driver{client, fauna.Module{Name: os.Args[2]}}
 	for _, part := range []struct {
 		name string

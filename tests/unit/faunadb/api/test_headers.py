@@ -4,7 +4,12 @@ import base64
 
 import pytest
 
-from faunadb.api.auth.header import Authenticator, parse_secret, scope_request_id
+from faunadb.api.auth.header import (
+    Authenticator,
+    parse_secret,
+    root_secret_weakness,
+    scope_request_id,
+)
 from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.ports import Secret
 from faunadb.errors import InvalidRequest, Unauthorized
@@ -198,3 +203,9 @@ def test_request_id_is_scoped_to_its_caller() -> None:
     assert scope_request_id(callers[0], request_id) in scoped_ids
     assert scope_request_id(callers[0], RequestId(17, b"m" * 16)) not in scoped_ids
     assert scope_request_id(callers[0], None) is None
+
+
+@pytest.mark.parametrize("secret", ["secret", "x8Kq2-vN7pL4mZ9", "ab" * 20, "password" * 3 + "p"])
+def test_weak_root_secret_is_detected(secret: str) -> None:
+    assert "too weak" in root_secret_weakness(secret)
+    assert "" == root_secret_weakness(f"{secret}-7Hq2xLm9T")

@@ -70,34 +70,6 @@ def test_environment_route_returns_names_and_types(server: ServerThread) -> None
     assert (401, "unauthorized") == (response.status_code, response.json()["code"])
 
 
-def test_cors_preflight_is_answered(server: ServerThread) -> None:
-    """It allows the origin, Fauna's headers and any other requested headers."""
-    headers = {
-        "access-control-request-headers": "x-format, Authorization, x-mine",
-        "origin": "https://app.example",
-    }
-    response = httpx.options(f"{server.url}/query/1", headers=headers)
-
-    assert (200, b"") == (response.status_code, response.content)
-    assert "https://app.example" == response.headers["access-control-allow-origin"]
-    assert "GET, POST, PUT, PATCH, DELETE" == response.headers["access-control-allow-methods"]
-    assert "86400" == response.headers["access-control-max-age"]
-    allowed = response.headers["access-control-allow-headers"].split(", ")
-    assert ["x-typecheck", "x-performance-hints", "x-mine"] == allowed[-3:]
-    assert len(set(allowed)) == len(allowed)
-    assert "*" == httpx.options(server.url).headers["access-control-allow-origin"]
-
-
-def test_responses_allow_the_requesting_origin(server: ServerThread) -> None:
-    """Error responses need the CORS headers too, or the browser hides them from the page."""
-    headers = AUTH | {"origin": "https://app.example"}
-    for body in (query_body("1"), b""):
-        response = httpx.post(f"{server.url}/query/1", headers=headers, content=body)
-        assert "https://app.example" == response.headers["access-control-allow-origin"]
-        assert "true" == response.headers["access-control-allow-credentials"]
-    assert "access-control-allow-origin" not in httpx.get(f"{server.url}/ping").headers
-
-
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 

@@ -52,6 +52,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("podTemplates",): {"all": {"metadata": {"labels": {"team": "shop"}}}},
     ("server", "queryTimeout"): "30s",
     ("server", "idleTimeout"): "10m",
+    ("server", "corsOrigins"): ["https://app.example"],
     ("server", "shutdownDelay"): "30s",
     ("server", "shutdownTimeout"): "1m",
     ("server", "snapshotLogSize"): "1Gi",

@@ -158,4 +158,5 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("change_cache_keys", 500000),
         ("snapshot_log_mib", 1024),
     } <= options.items()
+    assert ["https://app.example"] == options["cors_origins"]
     assert 85 == pod["spec"]["terminationGracePeriodSeconds"]

@@ -9,6 +9,7 @@ import pytest
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import parse_keys
 from faunadb.api.auth.jwt import JwtAuthenticator
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
 from faunadb.api.routes import Request, Routes
 from faunadb.api.streams import Streams
@@ -136,7 +137,13 @@ def test_every_endpoint_accepts_jwts(host: Host, method: str, path: str, status:
 
     async def scenario() -> None:
         streams = Streams(host.member, Limits())
-        routes = Routes(host.member, Authenticator("secret"), streams, FakeKeySets())
+        routes = Routes(
+            host.member,
+            Authenticator("secret"),
+            streams,
+            FakeKeySets(),
+            browsers=BrowserPolicy(frozenset({"https://app"})),
+        )
         for secret in (token(VALID_CLAIMS), token(VALID_CLAIMS, key="k3"), "ey.e30.AAAA"):
             headers = {"authorization": f"Bearer {secret}", "origin": "https://app"}
             routes.handle(Request(method, path, headers, b'{"query":"1"}'), responses.append)
