@@ -28,6 +28,7 @@ from fauna_operator.manager.resync import run_resync
 from fauna_operator.manager.watch import ShutdownRequested, WatchMonitor, run_watches
 from fauna_operator.manager.watchdog import Watchdog, WatchStalled
 from fauna_operator.runtime.change_tracker import ChangeTracker
+from fauna_operator.runtime.clock import SteadyClock
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.workqueue import WorkQueue
 from fauna_operator.settings import Settings
@@ -108,15 +109,15 @@ def _work_queue(
     kube: Kube, admin_session: AdminSession, metrics: Metrics, changes: ChangeTracker
 ) -> WorkQueue:
     """Return a work queue with all controllers registered."""
-    locks = ClusterLocks()
+    locks, clock = ClusterLocks(), SteadyClock()
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
-                kube, AdminClient(admin_session), key, metrics, changes=changes
+                kube, AdminClient(admin_session), key, metrics, wall_clock=clock, changes=changes
             ),
-            "FaunaBackup": lambda key: BackupReconciler(kube, locks, key),
+            "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock),
             "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake),
-            "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key),
+            "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock),
             "Job": lambda key: JobReconciler(kube, key),
             "FaunaDatabase": lambda key: DatabaseReconciler(
                 kube, DatabaseClient(admin_session), key

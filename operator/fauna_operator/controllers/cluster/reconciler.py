@@ -67,12 +67,14 @@ class ClusterReconciler(Reconciler):
         metrics: Metrics | None = None,
         *,
         clock: Callable[[], float] = time.monotonic,
+        wall_clock: Callable[[], float] | None = None,
         changes: ChangeTracker | None = None,
     ) -> None:
         super().__init__(kube, key)
         self._changes = changes
         self._cached: CachedObservation | None = None
         self._clock = clock
+        self._wall_clock = wall_clock
         self._members = members
         self._metrics = metrics or Metrics()
         self._timers = Timers()
@@ -104,7 +106,7 @@ class ClusterReconciler(Reconciler):
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
         if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
             self._hibernated, self._timers = desired.spec.hibernated, Timers()
-        now = time.time()
+        now = self._now()
         rejections = await self._templates.rejections(desired, self._clock())
         raw = await observe(self._kube, self._members, resource, desired, now=now)
         raw = msgspec.structs.replace(raw, template_rejections=rejections)
@@ -145,6 +147,9 @@ class ClusterReconciler(Reconciler):
             self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
         return requeue_after_s
 
+    def _now(self) -> float:
+        return (self._wall_clock or time.time)()
+
     def _record_rejection(self, action: Action, message: str) -> None:
         """Record a rejected object and its template, so that later plans can proceed without it."""
         if isinstance(action, Create | Apply):
@@ -159,7 +164,7 @@ class ClusterReconciler(Reconciler):
         cached = self._cached
         if cached is None or cached.count != count or self._clock() >= cached.expires_at_s:
             return None
-        now = time.time()
+        now = self._now()
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
         observed = self._timers.update(raw, self._clock())
         decision = plan(cached.desired, observed, now)
