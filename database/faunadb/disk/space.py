@@ -140,6 +140,18 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True):
         return Verdict.THROTTLED if is_flooded else Verdict.FITS
 
 
+def _snapshot_gain_bytes(space: Space) -> int:
+    """Return the space that a snapshot would free, or 0 if it is not worth taking."""
+    gain = space.log_applied + max(0, space.snapshot - space.state.file_bytes)
+    return gain if gain >= space.capacity // 128 else 0
+
+
+def _compaction_gain_bytes(space: Space) -> int:
+    """Return the space that a compaction would free, or 0 if it is not worth running."""
+    gain = space.state.file_bytes - space.packed
+    return COPIES * gain if gain >= space.capacity // 128 else 0
+
+
 def admit(
     space: Space, *, was_refusing: bool = False, log_bytes_min: int | None = None
 ) -> Admission:
@@ -164,10 +176,8 @@ def admit(
     compaction_fits = space.packed + last_reserve // 2 <= copy_max
     can_snapshot = snapshot_fits and space.may_snapshot
     can_compact = compaction_fits and space.may_compact
-    snapshot_gain = space.log_applied + max(0, space.snapshot - file)
-    snapshot_gain *= can_snapshot and snapshot_gain >= capacity // 128
-    compaction_gain = COPIES * (file - space.packed)
-    compaction_gain *= can_compact and file - space.packed >= capacity // 128
+    snapshot_gain = _snapshot_gain_bytes(space) if can_snapshot else 0
+    compaction_gain = _compaction_gain_bytes(space) if can_compact else 0
     can_reclaim = space.is_busy or any(
         (space.older_snapshot, space.log_in_snapshot, snapshot_gain, compaction_gain)
     )
