@@ -165,6 +165,13 @@ class RunningMember:
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
             group.create_task(self._time_keeper.run(self.node.member.cluster_time))
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                # The snapshot manager joins its thread, which may be waiting for the lock of an
+                # open write transaction. Stopping the node first ends that transaction.
+                self.node.stop()
+                raise
 
     async def _keep_worker_ready(self) -> None:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""
