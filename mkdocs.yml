@@ -74,6 +74,7 @@ nav:
           - how-to/schema.md
           - how-to/access-control.md
           - how-to/databases.md
+          - how-to/limit-tenants.md
           - how-to/streams.md
           - how-to/bulk-changes.md
       - Without Kubernetes:

@@ -453,6 +453,17 @@ spec:
                       type: integer
                       minimum: 0
                       maximum: 100000000
+                    jwksAllow:
+                      description: >-
+                        Host names and networks, such as `sso.auth.svc` or `10.1.0.0/16`, from which
+                        members may fetch the keys of access providers. Public addresses are always
+                        allowed. Every database's administrator can send requests to these hosts.
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: string
+                        maxLength: 253
+                        pattern: '^(([a-z0-9]([-a-z0-9]*[a-z0-9])?[.])*[a-z]([-a-z0-9]*[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(/([12]?[0-9]|3[0-2]))?|[0-9a-f]*:[0-9a-f:]+(/[0-9]{1,3})?)$'
                     snapshotLogSize:
                       description: >-
                         The least amount of log after which a member takes a snapshot, such as

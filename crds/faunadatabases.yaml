@@ -99,6 +99,41 @@ spec:
                     retention, even with `schema.confirmDataLoss`. If this field is absent, the
                     operator does not change the setting.
                   type: boolean
+                limits:
+                  description: >-
+                    The limits of the database together with its child databases. No key of the
+                    database can change them. A limit that is omitted here is removed. If this field
+                    is absent, the operator does not change the limits.
+                  type: object
+                  properties:
+                    requestsPerSecond:
+                      description: >-
+                        The highest request rate, for all members together. Further requests get
+                        status 429 with `Retry-After`.
+                      type: integer
+                      format: int32
+                      minimum: 1
+                    storage:
+                      description: >-
+                        The storage quota for documents, indexes and their history, such as `10Gi`.
+                        Above it, only deletions are accepted.
+                      type: string
+                      maxLength: 32
+                      x-kubernetes-validations:
+                        - rule: >-
+                            isQuantity(self) && !quantity(self).isLessThan(quantity('1Ki'))
+                            && quantity(self).isLessThan(quantity('1Pi'))
+                          message: storage must be a quantity from 1Ki to below 1Pi, such as 10Gi
+                    queryTimeout:
+                      description: >-
+                        The longest time that a query may take, such as `5s`, whatever timeout its
+                        client requests.
+                      type: string
+                      pattern: '^([0-9]{1,5}[hms]){1,3}$'
+                      maxLength: 18
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1s')
+                          message: queryTimeout must be at least 1s
                 schema:
                   description: >-
                     The complete schema of the database. The operator reverts changes that are made

@@ -40,6 +40,12 @@ class RequestTooLarge(InvalidRequest):
     http_status = 413
 
 
+class QuotaExceeded(InvalidRequest):
+    """The write would take a database over its storage quota. Nothing was applied."""
+
+    code = "storage_quota_exceeded"
+
+
 class Unauthorized(InvalidRequest):
     """The secret is missing or invalid."""
 
@@ -108,6 +114,10 @@ class TooManyPending(Unavailable):
 
     code = "limit_exceeded"
     http_status = 429
+
+
+class RateLimited(TooManyPending):
+    """A database has exceeded its request rate. The request was not started."""
 
 
 class DeadlineExceeded(Unavailable):

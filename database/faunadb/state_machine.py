@@ -46,6 +46,7 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
 from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, read_metadata
 from faunadb.store.mvcc_gc import removed_pairs
+from faunadb.store.usage import count_pairs, updated_counters
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
@@ -311,6 +312,7 @@ class _Batch:
         self._applied = record.applied
         self._last_ts = record.last_ts
         self._ceiling = record.ceiling
+        self._growth: dict[int, int] = {}  # by child database, and not in its counter yet
 
     def record(self) -> StateMetadata:
         """Return the state metadata as of the last entry applied so far."""
@@ -354,7 +356,7 @@ class _Batch:
                 self._ceiling = max(self._ceiling, ceiling)
                 return CeilingRaised(index, self._ceiling)
             case RemoveVersions():
-                self._flush()
+                self._flush_usage()  # while the ancestors of every database are still recorded
                 pairs = removed_pairs(self._writer, payload)
                 self._delete(pairs)
                 return VersionsRemoved(index, len(pairs))
@@ -427,11 +429,21 @@ class _Batch:
         changes = _hash_pairs(pairs, sign)
         self.changes += changes
         self._record = self._record.with_sizes(pairs, sign)
+        count_pairs(self._growth, pairs, sign)
         self._hash += sum([change for _, change in changes])
 
     def _state_hash(self) -> bytes:
-        self._flush()
+        self._flush_usage()
         return (self._hash % _HASH_MODULUS).to_bytes(16, "big")
+
+    def _flush_usage(self) -> None:
+        """Write the buffered puts, and bring the storage counters up to date."""
+        self._flush()
+        if self._growth:
+            old, self._puts = updated_counters(self._writer, self._growth)
+            self._growth = {}
+            self._delete(old)
+            self._flush()
 
     def _flush(self) -> None:
         if self._puts:

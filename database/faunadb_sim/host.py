@@ -522,7 +522,7 @@ class Host:
 
         return gate
 
-    def act(self, event: Callable[[], None]) -> None:
+    def act(self, event: Callable[[], object]) -> None:
         """Run `event` now and schedule the member's next `flush_batch`."""
         event()
         self._open_batch()
@@ -538,7 +538,7 @@ class Host:
     def receive_node_message(self, sender: MemberId, kind: int, body: bytes) -> None:
         self.do(lambda: self.member.received_node_message(sender, kind, body))
 
-    def do(self, event: Callable[[], None]) -> None:
+    def do(self, event: Callable[[], object]) -> None:
         """Run `event` on behalf of an external caller. It is dropped if no process is running."""
         if self.process is not None:
             self._gate(self._delayed_label, lambda: self.act(event))

@@ -73,6 +73,9 @@ class SimWorkers:
 
         self._queue(query, ts, 0, deadline_s, on_result)
 
+    def cancel(self, query: Query) -> None:
+        """Let the job finish, as a real one does if its result is already on the way."""
+
     def _queue(
         self, query: Query, ts: int, term: int, deadline_s: float, on_result: _OnResult
     ) -> None:

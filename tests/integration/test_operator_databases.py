@@ -187,6 +187,20 @@ def test_settings_and_endpoint_are_updated(shop: Scenario) -> None:
     assert shop.query(f'Database.byName("{shop.database}")!.protected', SECRET).data is True
 
 
+def test_limits_are_applied_and_do_not_stop_the_operator(new: Scenario) -> None:
+    """The schema and the key exceed the quota, and the reconcile exceeds the rate."""
+    new.spec["limits"] = {"requestsPerSecond": 1, "storage": "1Ki", "queryTimeout": "5s"}
+    read = f'Database.byName("{new.database}")!.limits'
+
+    assert "True" == new.converge()["status"]
+
+    expected = {"requests_per_second": 1, "storage_bytes": 1024, "query_timeout_ms": 5000}
+    assert expected == new.query(read, SECRET).data
+    new.spec["limits"] = {"storage": "1Gi"}
+    assert "True" == new.converge()["status"]
+    assert {"storage_bytes": 2**30} == new.query(read, SECRET).data
+
+
 @pytest.mark.parametrize(
     "addition",
     [

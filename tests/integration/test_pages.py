@@ -159,6 +159,17 @@ def test_databases_guide(tmp_path: Path) -> None:
     ]
 
 
+def test_limit_tenants_guide(tmp_path: Path) -> None:
+    """A write exceeds the quota, and succeeds once the quota is removed."""
+    output = run_page("how-to/limit-tenants.md", tmp_path).splitlines()
+
+    responses = [json.loads(line) for line in output if line[:1] == "{"]
+    assert [None, None, "storage_quota_exceeded", None, None] == [
+        response.get("error", {}).get("code") for response in responses
+    ]
+    assert {"requests_per_second": 200, "query_timeout_ms": 5000} == responses[3]["data"]
+
+
 def test_schema_guide(tmp_path: Path) -> None:
     """A schema is pushed, changed by a query and pulled with the change."""
     output = run_page("how-to/schema.md", tmp_path)

@@ -18,7 +18,8 @@ from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Malformed, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query
-from faunadb.node.workers.pool import JOBS_WAITING_MAX, WorkerPool, worker_cpus
+from faunadb.node.tenants.tenant import Tenant
+from faunadb.node.workers.pool import WorkerPool, worker_cpus
 from faunadb.node.workers.protocol import (
     PART_ITEMS_MAX,
     Job,
@@ -29,6 +30,7 @@ from faunadb.node.workers.protocol import (
     join_result,
     split_result,
 )
+from faunadb.node.workers.scheduler import JOBS_WAITING_MAX
 from faunadb.server.system import SystemClock
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.index_entries import DeferredKey
@@ -338,6 +340,31 @@ def test_broken_worker_fails_only_its_query(root: Path, command: list[str]) -> N
         async with running(Pool(root, command)) as pool:
             assert isinstance(await pool.read(LONG), TooManyPending)
             assert isinstance(await pool.read(LONG), TooManyPending)
+
+    asyncio.run(run())
+
+
+def test_other_tenant_preempts_a_worker_and_cancelled_jobs_stop(root: Path) -> None:
+
+    async def run() -> None:
+        pool, outcomes = Pool(root), list[object]()
+        endless = [query(ENDLESS, tenant=Tenant((1, -1))) for _ in range(2)]
+        async with asyncio.TaskGroup() as group:
+            running = group.create_task(pool.pool.run())
+            for each in endless:
+                pool.pool.read(each, 2**62, pool.clock.monotonic_s() + 600, outcomes.append)
+            while pool.pool._busy_count < 2:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+
+            assert 199_990_000 == await pool.read(LONG)
+            assert (1, []) == (pool.pool.preemptions_total, outcomes)
+            for each in endless:
+                pool.pool.cancel(each)
+            async with asyncio.timeout(TIMEOUT_S):
+                while pool.pool._busy_count:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+            assert [DeadlineExceeded] * 2 == list(map(type, outcomes))
+            running.cancel()
 
     asyncio.run(run())
 

@@ -313,6 +313,22 @@ MUTATIONS = (
         test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_take_snapshots_one_at_a_time",
     ),
     Mutation(
+        name="unapplied writes do not count against a storage quota",
+        file="store/usage.py",
+        old=" + unapplied.get(database, 0)",
+        new="",
+        test=f"{TESTS}/tenants/test_limits.py"
+        "::test_quota_covers_concurrent_writes_and_children_but_not_deletes",
+    ),
+    Mutation(
+        name="tenant enlarges its share with more keys",
+        file="node/tenants/shares.py",
+        old="            held = self._held.get(branch)",
+        new="            held = self._held.get(path)",
+        test=f"{TESTS}/tenants/test_sharing.py"
+        "::test_more_keys_and_child_databases_do_not_enlarge_a_share",
+    ),
+    Mutation(
         name="listener ignores its connection limit",
         file="net/listener.py",
         old="is_full = len(self._accepted) >= self._connections_max",

@@ -62,6 +62,10 @@ class FakeDatabase:
     def accepts(self, caller: Caller) -> bool:
         return self.knows_keys
 
+    def tenant(self, caller: Caller) -> tuple[int, ...]:
+        """Charge the root secret with a path to a database that the path's length numbers."""
+        return (len(caller.path[0]), -1) if caller.path else ()
+
     def evaluate(self, query: Query) -> Outcome:
         if query.feed is not None:
             return self.feed(query.feed)

@@ -29,4 +29,5 @@ class Limits:
     streams_max: int = 10_000  # open event streams; Fauna allows 50,000 on a multi-core node
     stream_changes_max: int = 4096  # queued changes per stream, about 32 KiB
     stream_status_s: float = 300.0  # an idle stream sends a status event this often
+    jwks_allowed: tuple[str, ...] = ()  # hosts and networks besides public addresses
     linger_s: float = 2.0  # time for which a rejected upload is read and discarded

@@ -28,8 +28,9 @@ from faunadb.node.admin.models import (
     OpenRequest,
     TransferLeaderRequest,
 )
-from faunadb.node.query.request import Caller, Query, Reply
+from faunadb.node.query.request import Caller, Cancel, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.store.changes import KeyRange
 
 PingScope = Literal["node", "read", "write", "all"]
@@ -46,7 +47,11 @@ class Secret(msgspec.Struct, frozen=True):
 class Database(Protocol):
     """The operations of a member that the client API needs."""
 
-    def submit(self, query: Query, reply: Reply) -> None:
+    def tenant(self, caller: Caller) -> TenantPath:
+        """Return the tenant that the resources of an authenticated caller are charged to."""
+        ...
+
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Evaluate `query` and call `reply` once with the outcome. Never raises."""
         ...
 
@@ -54,7 +59,7 @@ class Database(Protocol):
         """Return whether the member's own state, which may be stale, authenticates `caller`."""
         ...
 
-    def read_here(self, query: Query, reply: Reply) -> None:
+    def read_here(self, query: Query, reply: Reply) -> Cancel | None:
         """Evaluate an event query on the locally applied state, without contacting the leader."""
         ...
 

@@ -4,6 +4,8 @@ The response to an evaluated query includes `txn_ts`, `stats` and `summary`. A p
 the request never reached the query engine, includes only `error` and any query tags.
 """
 
+from math import ceil
+
 import msgspec
 
 from faunadb.errors import (
@@ -11,6 +13,7 @@ from faunadb.errors import (
     FaunaError,
     InvalidRequest,
     QueryError,
+    RateLimited,
     Unauthorized,
     Unavailable,
 )
@@ -69,16 +72,20 @@ def _aggressive_deadline_error(error: DeadlineExceeded, took_ms: int) -> Deadlin
 
 def error_response(error: FaunaError, tags: str = "") -> Response:
     """Return the response for an error that is not the result of evaluating a query."""
-    headers = JSON
-    if isinstance(error, Unauthorized):
-        headers = (JSON_TYPE, ("www-authenticate", "Bearer"))
-    elif isinstance(error, Unavailable) and error.retry_after_s is not None:
-        headers = (JSON_TYPE, ("retry-after", str(max(1, round(error.retry_after_s)))))
+    headers = error_headers(error)
     body: dict[str, object] = {"error": {"code": error.code, "message": str(error)}}
     if tags:
         body["query_tags"] = tags
-    throttled = isinstance(error, InvalidRequest | Unauthorized)
+    throttled = isinstance(error, InvalidRequest | RateLimited)
     return Response(error.http_status, _encode(body), headers, throttled=throttled)
+
+
+def error_headers(error: Exception) -> Headers:
+    if isinstance(error, Unauthorized):
+        return JSON_TYPE, ("www-authenticate", "Bearer")
+    if isinstance(error, Unavailable) and error.retry_after_s is not None:
+        return JSON_TYPE, ("retry-after", str(max(1, ceil(error.retry_after_s))))
+    return JSON
 
 
 def protocol_error(status: int, code: str, message: str) -> Response:

@@ -18,7 +18,7 @@ from urllib.parse import parse_qs, unquote
 import msgspec
 
 from faunadb.api.ansi import colored
-from faunadb.api.responses import JSON, JSON_TYPE, Response
+from faunadb.api.responses import Response, error_headers
 from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.schema_api.items import KINDS
@@ -180,7 +180,4 @@ def schema_response(request: SchemaRequest, outcome: Outcome, *, colors: bool = 
 def schema_error_response(error: FaunaError | QueryError | SchemaRequestError) -> Response:
     """Return an error in the format of the schema endpoints, with a message but no code."""
     status = error.status if isinstance(error, SchemaRequestError) else error.http_status
-    headers = JSON
-    if isinstance(error, Unauthorized):
-        headers = (JSON_TYPE, ("www-authenticate", "Bearer"))
-    return Response(status, _encode({"error": {"message": str(error)}}), headers)
+    return Response(status, _encode({"error": {"message": str(error)}}), error_headers(error))

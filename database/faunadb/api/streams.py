@@ -21,6 +21,7 @@ import secrets
 from collections import deque
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
+from time import monotonic
 from typing import Protocol
 
 import msgspec
@@ -30,11 +31,14 @@ from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
 from faunadb.api.responses import JSON_TYPE, Headers, Response, error_response
 from faunadb.cache import SizedCache
-from faunadb.errors import FaunaError, TooManyPending, Unavailable
+from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.feed_request import OpenedStream
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.query.request import Cancel, Outcome, Query
+from faunadb.node.tenants.fair_queue import FairQueue
+from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange, ordered_by_id
 
 REPLAYED_MAX = 128  # a stream that would replay more events fails
@@ -42,6 +46,7 @@ CHANGES_AT_ONCE = 16
 SLICE_S = 0.002
 PAGE_CACHE_MAX = 64  # pages cached until the next transaction is applied
 PAGE_CACHE_BYTES_MAX = 4 * 1024 * 1024
+TOKEN_CHARS_PER_STREAM = 4096  # a stream keeps its token, so a long one counts as several streams
 READ_MS = 60_000
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
@@ -100,9 +105,10 @@ class Streams:
     def __init__(self, database: Database, limits: Limits) -> None:
         self.database, self.limits = database, limits
         self._loop = asyncio.get_running_loop()
-        self._open: dict[Stream, None] = {}
-        self._opening = 0
-        self._ready: dict[Stream, None] = {}
+        self._open: dict[Stream, tuple[TenantPath, int]] = {}  # with its tenant and its weight
+        self._shares = Shares(limits.streams_max)  # includes the streams that are being opened
+        self._ready: set[Stream] = set()
+        self._turns = FairQueue[Stream]()  # the ready streams, and some that have been removed
         self._scheduled = self._stopping = False
         self._page_cache = SizedCache[object, QueryResponse](PAGE_CACHE_BYTES_MAX, PAGE_CACHE_MAX)
         self._page_cache_ts = 0
@@ -115,13 +121,21 @@ class Streams:
         self, query: Query, respond: "Callable[[Response | StreamingResponse], None]"
     ) -> None:
         """Open the event source of `query`, and respond with a stream or an error."""
-        if len(self._open) + self._opening >= self.limits.streams_max:
+        assert query.feed is not None
+        share = (
+            self.database.tenant(query.caller),
+            1 + len(query.feed.token) // TOKEN_CHARS_PER_STREAM,
+        )
+        if not self._shares.allows(*share):
             respond(error_response(TooManyPending("Too many streams are open.", retry_after_s=1)))
             return
-        self._opening += 1
+        self._shares.take(*share)
 
         def on_opened(outcome: Outcome) -> None:
-            self._opening -= 1
+            self._shares.release(*share)
+            if isinstance(outcome, RateLimited):
+                respond(error_response(outcome))
+                return
             if self._stopping or isinstance(outcome, Unavailable):
                 respond(StreamingResponse(_AbortedStream()))
                 return
@@ -129,7 +143,8 @@ class Streams:
                 respond(feed_response(outcome))
                 return
             stream = Stream(self, query, msgspec.msgpack.decode(outcome.data, type=OpenedStream))
-            self._open[stream] = None
+            self._open[stream] = share
+            self._shares.take(*share)
             self.database.watch(stream.key_range, stream)
             respond(StreamingResponse(stream))
 
@@ -144,14 +159,18 @@ class Streams:
 
     def ready(self, stream: "Stream") -> None:
         """Schedule `stream` to advance in an upcoming time slice."""
-        self._ready[stream] = None
+        if stream in self._ready or stream not in self._open:
+            return
+        self._ready.add(stream)
+        self._turns.push(self._open[stream][0], stream)
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._run)
 
     def remove(self, stream: "Stream") -> None:
-        self._open.pop(stream, None)
-        self._ready.pop(stream, None)
+        if (share := self._open.pop(stream, None)) is not None:
+            self._shares.release(*share)
+        self._ready.discard(stream)
         self.database.unwatch(stream.key_range, stream)
 
     def sweep(self, now_s: float) -> None:
@@ -168,7 +187,7 @@ class Streams:
     def now_s(self) -> float:
         return self._loop.time()
 
-    def read(self, query: Query, done: Callable[[Outcome], None]) -> None:
+    def read(self, query: Query, done: Callable[[Outcome], None]) -> Cancel | None:
         """Evaluate an event query locally. Identical queries on the same state share one result."""
         ts = self.database.applied_ts()
         if ts != self._page_cache_ts:
@@ -178,24 +197,25 @@ class Streams:
         cached = self._page_cache.get(key)
         if cached is not None:
             done(cached)
-            return
+            return None
 
         def on_outcome(outcome: Outcome) -> None:
             if key is not None and isinstance(outcome, QueryResponse) and ts == self._page_cache_ts:
                 self._page_cache.put(key, outcome, len(outcome.data))
             done(outcome)
 
-        self.database.read_here(query, on_outcome)
+        return self.database.read_here(query, on_outcome)
 
     def _run(self) -> None:
         """Advance ready streams for one time slice, then yield to the event loop."""
         self._scheduled = False
         until_s = self._loop.time() + SLICE_S
-        while self._ready and self._loop.time() < until_s:
-            stream = next(iter(self._ready))
-            del self._ready[stream]
+        while self._turns and self._loop.time() < until_s:
+            (tenant, stream), began_s = self._turns.pop(), monotonic()
+            self._ready.discard(stream)
             stream.advance()
-        if self._ready and not self._scheduled:
+            self._turns.charge(tenant, monotonic() - began_s)
+        if self._turns and not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._run)
 
@@ -215,6 +235,7 @@ class Stream:
         self._replayed = 0
         self._busy = self._ended = self._status_due = False
         self._sink: Sink | None = None
+        self._cancel: Cancel | None = None  # of the last read
         self._last_write_s = streams.now_s()
 
     # ------------------------------------------------------------ connection callbacks
@@ -235,6 +256,8 @@ class Stream:
         if not self._ended:
             self._ended = True
             self._streams.remove(self)
+            if self._busy and self._cancel is not None:
+                asyncio.get_running_loop().call_soon(self._cancel)
 
     # ------------------------------------------------------------ subscription callbacks
 
@@ -291,7 +314,7 @@ class Stream:
             self._feed_request, page_size=size, start=start, changes=changes
         )
         query = msgspec.structs.replace(self._query, feed=request, timeout_ms=READ_MS)
-        self._streams.read(query, self._on_page)
+        self._cancel = self._streams.read(query, self._on_page)
 
     def _on_page(self, outcome: Outcome) -> None:
         self._busy = False

@@ -88,6 +88,26 @@ def commands() -> None:
     """Run and administer a replicated document database that works with Fauna's drivers."""
 
 
+def _parse_jwks_allow(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
+    from faunadb.api.auth.destinations import parse_allowed  # noqa: PLC0415 - keeps --help fast
+
+    try:
+        return parse_allowed(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+_jwks_allow_option = click.option(
+    "--jwks-allow",
+    "jwks_allowed",
+    default="",
+    callback=_parse_jwks_allow,
+    metavar="HOST|CIDR,...",
+    help="Host names and networks from which the keys of access providers may be fetched, in "
+    "addition to public addresses.",
+)
+
+
 @commands.command()
 @click.option(
     "--data-dir",
@@ -109,6 +129,7 @@ def commands() -> None:
     show_default=True,
     help="Root secret with which clients authenticate.",
 )
+@_jwks_allow_option
 @CORS_ORIGIN_OPTION
 @click.option(
     "--allow-host",
@@ -119,7 +140,7 @@ def commands() -> None:
     "names under .localhost and .internal are always allowed. Repeat for each name.",
 )
 def dev(
-    data_dir: Path, listen: Address, secret: str, cors_origins: list[str], hosts: tuple[str, ...]
+    data_dir: Path, listen: Address, secret: str, cors_origins: list[str], hosts: tuple[str, ...], *, jwks_allowed: tuple[str, ...]
 ) -> None:
     """Run a single-member database for local development.
 
@@ -127,7 +148,7 @@ def dev(
     """
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
-    settings = dev_settings(data_dir, listen, secret)
+    settings = dev_settings(data_dir, listen, secret, jwks_allowed)
     run_program(lambda: uvloop.run(run_dev(settings, cors_origins, hosts)))
 
 
@@ -304,6 +325,7 @@ def dev(
     help="Least amount of log after which a snapshot is taken. By default it depends on the "
     "size of the volume.",
 )
+@_jwks_allow_option
 def serve(**options: Any) -> None:
     """Run one member of a cluster.
 

@@ -15,10 +15,14 @@ Note: installing a snapshot replaces the store. `reopen` must then rebuild every
 the old one, such as the state machine and the schema caches.
 """
 
+import contextlib
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import islice
+
+import msgspec
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, Unauthorized
 from faunadb.fql.auth.database_scope import select_database
@@ -38,10 +42,12 @@ from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
 from faunadb.node.query.program_cache import is_large
-from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query
+from faunadb.node.query.request import Caller, Cancel, NotReadOnly, Outcome, Query
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.query.subscriptions import Subscriptions
+from faunadb.node.query.tenant_directory import TenantDirectory
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
+from faunadb.node.tenants.tenant import ROOT_TENANT, UNVERIFIED, Tenant, TenantPath
 from faunadb.node.tip import LeaderTip, Workers
 from faunadb.ports import Clock
 from faunadb.raft.entries import (
@@ -63,8 +69,10 @@ from faunadb.store.metadata import Lease, StateMetadata
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
+from faunadb.store.usage import usage_by_path
 
 HASHES_KEPT_MAX = 64
+DATABASES_REPORTED_MAX = 500
 # The limits of one store transaction. A larger entry gets a transaction of its own.
 FLUSH_ENTRIES_MAX = 256
 FLUSH_BYTES_MAX = 1024 * 1024
@@ -96,7 +104,7 @@ class AppliedState:
         self._unflushed: list[Entry] = []
         self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
         self._flush_steps: Iterator[None] | None = None  # a flush that has run out of time
-        self._waiting_for_store: deque[tuple[Index, Work]] = deque()
+        self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
         self.run_queue = RunQueue(clock.monotonic_s)
         self.subscriptions = Subscriptions()
         self._change_cache = ChangeCache(change_cache_keys)
@@ -109,6 +117,7 @@ class AppliedState:
         self._applied = Index(self._machine.record.applied[1])
         assert not self._unflushed, "flush before replacing the store"
         self._schemas = SchemaCache()
+        self._tenants = TenantDirectory(kv)
         self.subscriptions.state_replaced()
         self._change_cache.forget()
 
@@ -177,11 +186,11 @@ class AppliedState:
         if self.is_flushing:
             self._flush_for(SLICE_S)
 
-    def when_stored(self, work: Work) -> None:
+    def when_stored(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` once every entry applied so far is in the store."""
         self.start_flush()
         if self._unflushed:
-            self._waiting_for_store.append((self._applied, work))
+            self._waiting_for_store.append((self._applied, work, tenant))
         else:
             work()
 
@@ -211,12 +220,13 @@ class AppliedState:
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
         waiting, stored = self._waiting_for_store, self._machine.record.applied[1]
         while waiting and waiting[0][0] <= stored:
-            self.run_queue.defer(waiting.popleft()[1])
+            self.run_queue.defer(*waiting.popleft()[1:])
         for outcome in outcomes:
             if isinstance(outcome, Applied):
                 ts, writes = outcome.transaction.ts, outcome.transaction.writes
                 if changes_schema(writes):
                     self._schemas.forget_latest()
+                self._tenants.applied(writes)
                 self.subscriptions.applied(ts, writes)
                 self._change_cache.applied(ts, writes)
             elif isinstance(outcome, Hashed):
@@ -285,6 +295,33 @@ class AppliedState:
         except OverBudget:
             return False
 
+    def tenant_of(self, caller: Caller) -> Tenant:
+        if caller.claim is None and not caller.path:
+            return ROOT_TENANT
+        try:
+            return self._tenants.find(caller, self.last_ts)
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return UNVERIFIED
+
+    def with_tenant(self, query: Query) -> Query:
+        tenant = self.tenant_of(query.caller)
+        if tenant is ROOT_TENANT:
+            return query
+        timeout_ms = min(query.timeout_ms, tenant.timeout_ms or query.timeout_ms)
+        return msgspec.structs.replace(query, tenant=tenant, timeout_ms=timeout_ms)
+
+    def storage_by_database(self) -> list[tuple[str, int]]:
+        """Return the path and stored bytes of child databases, as many as can be read briefly."""
+        found: list[tuple[str, int]] = []
+        with self._kv.read() as stored, contextlib.suppress(OverBudget):
+            reader = MeteredReader(stored, lambda: 0.0)
+            found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
+        return found
+
+    def cancel(self, query: Query) -> None:
+        self._workers.cancel(query)
+
     def is_read_only(self, query: Query) -> bool:
         try:
             schema = self._schema_for(query.caller)
@@ -318,7 +355,7 @@ class AppliedState:
         done: Callable[[Outcome | NotReadOnly], None],
     ) -> None:
         evaluate = partial(self._read_or_delegate, query, ts, deadline_s, done)
-        self.when_stored(lambda: self.run_queue.run(evaluate))
+        self.when_stored(lambda: self.run_queue.run(evaluate, query.tenant.path), query.tenant.path)
 
     def _read_or_delegate(
         self,
@@ -342,9 +379,10 @@ class AppliedState:
         else:
             done(outcome)
 
-    def read_here(self, query: Query, done: Callable[[Outcome], None]) -> None:
+    def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
         assert query.feed is not None, "only feed requests may skip the read point"
+        query = self.with_tenant(query)
 
         def on_outcome(outcome: Outcome | NotReadOnly) -> None:
             assert not isinstance(outcome, NotReadOnly)
@@ -353,6 +391,7 @@ class AppliedState:
         self.read_at(
             query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, on_outcome
         )
+        return partial(self.cancel, query)
 
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
         """Continue a recomputation of the state hash. See `StateMachine.verify_hash`."""

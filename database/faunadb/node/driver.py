@@ -9,18 +9,19 @@ because the member's later messages could not be trusted.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TypeVarTuple
+from typing import TypeVar, TypeVarTuple
 
 from faunadb.errors import TooManyPending
 from faunadb.histogram import Histogram, RecentMaximum
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.query.request import Query, Reply
+from faunadb.node.query.request import Cancel, Query, Reply
 from faunadb.ports import Clock
 from faunadb.raft.entries import MemberId
 from faunadb.raft.events import Token
 from faunadb.raft.messages import Message
 
 Arguments = TypeVarTuple("Arguments")
+T = TypeVar("T")
 
 # The most ticks delivered at once after the event loop was blocked. It equals the heartbeat
 # interval, so a leader that has missed a heartbeat sends it immediately.
@@ -55,11 +56,11 @@ class MemberDriver:
 
     # ------------------------------------------------------------ events
 
-    def submit(self, query: Query, reply: Reply) -> None:
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
         if self._stopped:
             reply(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
-        else:
-            self.act(self.member.submit, query, reply)
+            return None
+        return self.act(self.member.submit, query, reply)
 
     def received(self, nonce: bytes, message: Message) -> None:
         self.act(self.member.received, nonce, message)
@@ -77,19 +78,20 @@ class MemberDriver:
         """Report synced log writes. Only the last token is passed on, as it implies the others."""
         self.act(self.member.persisted, tokens[-1])
 
-    def act(self, event: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
+    def act(self, event: Callable[[*Arguments], T], *arguments: *Arguments) -> T | None:
         """Call `event` as part of the current batch. Every change to the member must use this.
 
-        Does nothing once the driver has stopped.
+        Returns the result of `event`. Does nothing once the driver has stopped.
         """
         if self._stopped:
-            return
+            return None
         try:
-            event(*arguments)
+            result = event(*arguments)
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
-            return
+            return None
         self._schedule_flush()
+        return result
 
     # ------------------------------------------------------------ time
 

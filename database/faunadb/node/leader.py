@@ -33,6 +33,7 @@ from faunadb.errors import (
     FaunaError,
     InvalidRequest,
     OutcomeUnknown,
+    QuotaExceeded,
     TooManyPending,
     Unauthorized,
 )
@@ -58,6 +59,8 @@ from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
 from faunadb.node.routing.router import Done, NotLeader
 from faunadb.node.run_queue import Work
+from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import PART_PAIRS_MAX, Effects, Writes
@@ -91,6 +94,9 @@ THROTTLED = (
 SPACE_WAIT_MARGIN_S = 0.25
 BACKLOG_FULL = (
     f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
+)
+_BACKLOG_SHARE_FULL = (
+    "This database or key has used up its share of the leader's uncommitted writes. Retry later."
 )
 _CONTENDED = "Transaction was aborted due to detection of concurrent modification."
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
@@ -164,6 +170,14 @@ class Tip(Protocol):
         """Return whether no entry appended since the evaluation conflicts with what it read."""
         ...
 
+    def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
+        """Return the error for writes that would exceed a storage quota, or None if they fit."""
+        ...
+
+    def claim_quotas(self, index: Index, effects: Effects) -> None:
+        """Count the writes proposed at `index` against their quotas until they are stored."""
+        ...
+
     def seal(self, evaluated: Evaluated, ts: int) -> Writes:
         """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
         ...
@@ -220,6 +234,7 @@ class _Proposal(msgspec.Struct):
     response: QueryResponse
     waiting: list[Done]
     deadline_s: float
+    share: tuple[TenantPath, int]  # the tenant and its part of the backlog
 
 
 class _WriteWaitingForSpace(msgspec.Struct):
@@ -263,6 +278,7 @@ class Leader:
         self._payloads: list[bytes] = []
         self._payload_bytes = 0
         self._proposals: dict[Index, _Proposal] = {}
+        self._backlog_shares = Shares(BACKLOG_BYTES_MAX)
         self._requests: dict[RequestId, Index] = {}  # the index of each uncommitted request
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self._is_staging = False
@@ -393,6 +409,7 @@ class Leader:
         proposal = self._proposals.pop(index, None)
         if proposal is None:
             return
+        self._backlog_shares.release(*proposal.share)
         if proposal.request is not None:
             del self._requests[proposal.request]
         for done in proposal.waiting:
@@ -538,7 +555,7 @@ class Leader:
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
             self._reply_when_confirmed(evaluated.response, done)
-        elif not evaluated.writes and not _needs_idempotency_record(query):
+        elif not evaluated.writes and not _needs_idempotency_record(query, evaluated):
             self._ensure_ceiling_above(ts)
             self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
         elif _is_too_large(evaluated.response):
@@ -549,6 +566,14 @@ class Leader:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
         elif self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
             done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
+        elif query.tenant.path and not self._backlog_shares.allows(*_share(query, evaluated)):
+            done(TooManyPending(_BACKLOG_SHARE_FULL, retry_after_s=1))
+        elif (
+            evaluated.writes
+            and evaluated.effects.quotas
+            and (over := self._tip.check_quotas(evaluated.effects))
+        ):
+            done(over)
         else:
             self._propose_if_it_fits(query, evaluated, ts, deadline_s, done)
 
@@ -633,7 +658,13 @@ class Leader:
                 response_digest=digest,
             )
         )
-        self._proposals[index] = _Proposal(self.term, query.request, response, [done], deadline_s)
+        share = _share(query, evaluated)
+        self._backlog_shares.take(*share)
+        if writes and evaluated.effects.quotas:
+            self._tip.claim_quotas(index, evaluated.effects)
+        self._proposals[index] = _Proposal(
+            self.term, query.request, response, [done], deadline_s, share
+        )
         if query.request is not None:
             self._requests[query.request] = index
 
@@ -684,6 +715,15 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     return msgspec.structs.replace(evaluated, response=response)
 
 
+def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:
+    """Return the tenant of a write and its part of the backlog, which also limits their number."""
+    path, least = query.tenant.path, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX
+    if not path:
+        return path, least
+    size_bytes = sum([len(key) + len(raw) for key, raw in evaluated.effects.writes])
+    return path, min(max(least, size_bytes + len(evaluated.response.data)), BACKLOG_BYTES_MAX // 2)
+
+
 def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
     return TooManyPending(
         f"The write was rejected because a member's disk is too nearly full for a transaction of "
@@ -714,10 +754,11 @@ def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest
     )
 
 
-def _needs_idempotency_record(query: Query) -> bool:
+def _needs_idempotency_record(query: Query, evaluated: Evaluated) -> bool:
     """Return whether a query without writes still needs a log entry to record its request ID.
 
     An earlier attempt of a retried request may still arrive. Without the record it would be
     evaluated, and could write after the client received a response saying that nothing was written.
+    A caller without a privilege to write needs no record, and must not be able to fill the log.
     """
-    return query.request is not None and query.attempt > 1
+    return query.request is not None and query.attempt > 1 and evaluated.effects.may_write

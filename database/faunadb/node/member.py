@@ -28,16 +28,18 @@ from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, 
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
-from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query, Reply
+from faunadb.node.query.request import Caller, Cancel, NotReadOnly, Outcome, Query, Reply
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
+    CancelForward,
     ClusterTime,
     Forward,
     Forwarded,
     HashReport,
     MemberStatus,
     NodeMessage,
+    RateUsage,
     ReadPoint,
     ReadPointRequest,
     SnapshotTicket,
@@ -47,6 +49,7 @@ from faunadb.node.routing.messages import (
 from faunadb.node.routing.reply_queue import ReplyQueue
 from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
 from faunadb.node.run_queue import RunQueue
+from faunadb.node.tenants.admission import Admission
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
@@ -171,6 +174,14 @@ class State(Protocol):
         """Return whether the stored state, which may be stale, authenticates `caller`."""
         ...
 
+    def with_tenant(self, query: Query) -> Query:
+        """Return `query` with the tenant of its caller, and within that tenant's timeout."""
+        ...
+
+    def cancel(self, query: Query) -> None:
+        """Fail `query` if it is waiting for a worker or running in one."""
+        ...
+
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
         ...
@@ -235,6 +246,8 @@ class Member:
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
         self.router = Router(self, clock, random, state.run_queue.run)
+        self.tenants = Admission()
+        self._forwarded: dict[tuple[MemberId, int], Query] = {}  # in progress, by sender and call
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
         self._stored_log = stored_log
@@ -277,6 +290,7 @@ class Member:
         if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
             self._replies.tick()
             self.router.tick()
+            self._report_rate_usage()
             self._pending_reads.drop_expired(self._clock.monotonic_s())
             if self.leadership is not None:
                 self._steer_clock()
@@ -307,7 +321,7 @@ class Member:
             return  # to the sender this looks like a lost message
         self._on_node_message(sender, message)
 
-    def _on_node_message(self, sender: MemberId, message: NodeMessage) -> None:
+    def _on_node_message(self, sender: MemberId, message: NodeMessage) -> None:  # noqa: C901 - one case each
         match message:
             case Forward() as forward:
                 self._on_forward(sender, forward)
@@ -325,6 +339,10 @@ class Member:
                 self._compare_hash(sender, report)
             case SnapshotTicket(ticket):
                 self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
+            case CancelForward(call) if query := self._forwarded.get((sender, call)):
+                self.cancel(query)
+            case RateUsage(usage):
+                self.tenants.rates.add_usage(usage, self._clock.monotonic_s())
 
     def peer_lost(self, member: MemberId) -> None:
         """Handle a peer that is down: its connection was reset and reconnecting was refused."""
@@ -332,6 +350,9 @@ class Member:
 
     def disconnected(self, member: MemberId) -> None:
         """Handle a broken connection to or from `member`. Messages in flight may be lost."""
+        for (sender, _), query in list(self._forwarded.items()):
+            if sender == member:
+                self.cancel(query)  # the sender forwards it again if it is still running
         self._replies.forget(member)
         self.router.disconnected(member)
 
@@ -339,9 +360,19 @@ class Member:
         """Handle the fsync of the log write `token` and of all earlier writes."""
         self._effects.persisted(token)
 
-    def submit(self, query: Query, reply: Reply) -> None:
-        """Accept a client's query. `reply` is called exactly once."""
-        self.router.submit(query, reply)
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+        """Accept a client's query if its tenant's limits allow it. `reply` is called once."""
+        query = self.state.with_tenant(query)
+        tenant, body_bytes = query.tenant, len(query.body)
+        if error := self.tenants.admit(tenant, body_bytes, self._clock.monotonic_s()):
+            reply(error)
+            return None
+
+        def finish(outcome: Outcome) -> None:
+            self.tenants.release(tenant, body_bytes)
+            reply(outcome)
+
+        return self.router.submit(query, finish)
 
     def accepts(self, caller: Caller) -> bool:
         """Return whether this member's own state, which may be stale, authenticates `caller`."""
@@ -435,7 +466,10 @@ class Member:
         return self.state.is_read_only(query)
 
     def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        self.state.run_queue.run(partial(self._write, query, deadline_s, done))
+        self.state.run_queue.run(partial(self._write, query, deadline_s, done), query.tenant.path)
+
+    def cancel(self, query: Query) -> None:
+        self.state.cancel(query)
 
     def _write(self, query: Query, deadline_s: float, done: Done) -> None:
         if self.leadership is None or self.core.transferring_to:
@@ -572,6 +606,12 @@ class Member:
         if successor is not None:
             self.transfer_leadership(successor)
 
+    def _report_rate_usage(self) -> None:
+        if usage := self.tenants.rates.take_usage(self._clock.monotonic_s()):
+            for peer in self.core.configuration[1].all_peers():
+                if peer.id != self.own_id:
+                    self.send(peer.id, RateUsage(usage))
+
     def _maybe_raise_feature_level(self) -> None:
         if self.leadership is None:
             return
@@ -697,7 +737,10 @@ class Member:
     def _on_forward(self, sender: MemberId, forward: Forward) -> None:
         deadline_s = self._clock.monotonic_s() + forward.query.timeout_ms / 1000
 
+        self._forwarded[sender, forward.call] = forward.query
+
         def done(outcome: Outcome | NotLeader) -> None:
+            self._forwarded.pop((sender, forward.call), None)
             self._replies.reply(sender, _forward_response(forward.call, outcome))
 
         self.write(forward.query, deadline_s, done)

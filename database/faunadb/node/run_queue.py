@@ -2,15 +2,18 @@
 
 Each evaluation is short, but thousands can become ready at once: a read point releases all reads of
 its batch, and a new leader receives all writes that waited for it. Work runs immediately until the
-current batch has used its time slice. The rest waits for later batches, in order, so that ticks and
-Raft messages are handled in between (safety rule 29 in `docs/internals/safety.md`).
+current batch has used its time slice. The rest waits for later batches, so that ticks and Raft
+messages are handled in between (safety rule 29 in `docs/internals/safety.md`). Waiting tenants get
+equal time, and the work of one tenant runs in order.
 
 Note: anything can happen while work waits, including the loss of leadership. Work must check its
 preconditions when it runs.
 """
 
-from collections import deque
 from collections.abc import Callable
+
+from faunadb.node.tenants.fair_queue import FairQueue
+from faunadb.node.tenants.tenant import TenantPath
 
 SLICE_S = 0.01
 Work = Callable[[], None]
@@ -21,37 +24,39 @@ class RunQueue:
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._waiting: deque[Work] = deque()
+        self._waiting = FairQueue[Work]()
         self._left_s = SLICE_S
         self._until_s: float | None = None  # the end of the slice, while work is running
 
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def run(self, work: Work) -> None:
+    def run(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` now if the slice has time left, and otherwise in a later batch.
 
         Work that continues the running work does not wait behind the queue a second time.
         """
         if self._until_s is None:
             if self._waiting or self._left_s <= 0:
-                self.defer(work)
+                self.defer(work, tenant)
             else:
                 self._run(work)
         elif self._now_s() < self._until_s:
             work()
         else:
-            self._waiting.appendleft(work)
+            self._waiting.push(tenant, work, first=True)
 
-    def defer(self, work: Work) -> None:
+    def defer(self, work: Work, tenant: TenantPath = ()) -> None:
         """Queue `work` without running it."""
-        self._waiting.append(work)
+        self._waiting.push(tenant, work)
 
     def next_slice(self) -> None:
         """Begin a new time slice and run the waiting work that fits into it."""
         self._left_s = SLICE_S
         while self._waiting and self._left_s > 0:
-            self._run(self._waiting.popleft())
+            (tenant, work), before_s = self._waiting.pop(), self._left_s
+            self._run(work)
+            self._waiting.charge(tenant, before_s - self._left_s)
 
     def _run(self, work: Work) -> None:
         until_s = self._until_s = self._now_s() + self._left_s

@@ -9,11 +9,12 @@ Note: `append` is called only for this member's own proposals. Entries that Raft
 first entry of a term, configuration changes) appear as gaps and contain no writes.
 """
 
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Protocol
 
-from faunadb.errors import FaunaError
+from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
 from faunadb.node.leader import Evaluated, KnownRequest
@@ -34,6 +35,7 @@ from faunadb.store.mvcc_gc import RemovalPlanner
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
+from faunadb.store.usage import exceeded_quota
 
 # Time limits for one scan for expired history and one step of an index build. They block the event
 # loop, and each page may need a disk read.
@@ -60,6 +62,10 @@ class Workers(Protocol):
         done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
         """Evaluate a read-only query at `ts`."""
+        ...
+
+    def cancel(self, query: Query) -> None:
+        """Fail the job of this very `query` object, if there is one, and free its worker."""
         ...
 
 
@@ -92,6 +98,9 @@ class LeaderTip:
         )
         self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
+        # The writes that count against a storage quota and are not in the store yet.
+        self._claims: deque[tuple[int, int, int]] = deque()  # (log index, database, bytes)
+        self._claimed_bytes = Counter[int]()
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
         if is_large(query):
@@ -163,6 +172,28 @@ class LeaderTip:
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
         valid_before = evaluated.effects.valid_before
         return valid_before is not None and ts >= valid_before
+
+    def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
+        view = self._view()
+        while self._claims and self._claims[0][0] <= view.applied_index:
+            _, database, size_bytes = self._claims.popleft()
+            self._claimed_bytes[database] -= size_bytes
+            if not self._claimed_bytes[database]:
+                del self._claimed_bytes[database]
+        exceeded = exceeded_quota(view.reader, effects, self._claimed_bytes)
+        if exceeded is None:
+            return None
+        return QuotaExceeded(
+            f"The write of {effects.stored_bytes} bytes was rejected, because {exceeded[1]} bytes"
+            f" of the storage quota of {exceeded[0]} bytes are in use. Delete data and wait until"
+            " its history has expired, or ask an administrator to raise the quota."
+        )
+
+    def claim_quotas(self, index: Index, effects: Effects) -> None:
+        size_bytes = effects.stored_bytes
+        for database, _ in effects.quotas:
+            self._claims.append((index, database, size_bytes))
+            self._claimed_bytes[database] += size_bytes
 
     def seal(self, evaluated: Evaluated, ts: int) -> Writes:
         return seal(evaluated.effects, ts)

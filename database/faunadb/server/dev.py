@@ -24,7 +24,7 @@ from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.runtime import MemberDatabase, RunningMember
-from faunadb.server.settings import Address, MemberSettings
+from faunadb.server.settings import Address, MemberSettings, Tuning
 
 # fixed, so that the directory can be moved
 CLUSTER_ID = hashlib.sha256(b"faunadb dev").digest()[:16]
@@ -47,7 +47,9 @@ class NoPeers:
         return False
 
 
-def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings:
+def dev_settings(
+    data_dir: Path, listen: Address, secret: str, jwks_allowed: tuple[str, ...] = ()
+) -> MemberSettings:
     """Return the settings for `faunadb dev`. Exit if clients could not use `secret`."""
     if not is_valid_root_secret(secret):
         fail(USAGE, "usage", f"--secret: {ROOT_KEY_FORMAT}")
@@ -59,6 +61,7 @@ def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings
         name="localhost" if not listen.host or ":" in listen.host else listen.host,
         root_secret=secret,
         client_listen=listen,
+        tuning=Tuning(jwks_allowed=jwks_allowed),
     )
 
 
@@ -81,7 +84,9 @@ async def run_dev(settings: MemberSettings, origins: Iterable[str], hosts: Itera
     started_s = time.monotonic()
     if warning := exposure_warning(settings):
         click.echo(warning, err=True)
-    limits = Limits(connections_max=claim_descriptors().client)
+    limits = Limits(
+        connections_max=claim_descriptors().client, jwks_allowed=settings.tuning.jwks_allowed
+    )
     opener = DirectoryOpener(settings)
     enable_crash_marker(opener.path)
     running = RunningMember(

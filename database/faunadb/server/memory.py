@@ -44,11 +44,13 @@ class WorkerLimits(NamedTuple):
 def worker_limits(cpus_count: int, cgroups: Cgroups = _OWN_CGROUPS) -> WorkerLimits:
     """Allow one worker for each usable CPU, as far as the memory limit permits.
 
-    `cpus_count` is the number of CPUs on which the member may run.
+    `cpus_count` is the number of CPUs on which the member may run. A single CPU gets two workers,
+    because one could not be shared between tenants.
     """
     total_bytes = cgroups.memory_bytes() // 2
     fitting = max(min(2, total_bytes // WORKER_BYTES_MIN), total_bytes // EXTRA_WORKER_BYTES)
-    count = max(1, min(cpus_count, cgroups.cpus_count(), fitting, WORKERS_COUNT_MAX))
+    usable_cpus = min(cpus_count, cgroups.cpus_count())
+    count = max(1, min(max(2, usable_cpus), fitting, WORKERS_COUNT_MAX))
     each_bytes = total_bytes // max(2, count)
     return WorkerLimits(count, max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, each_bytes)))
 

@@ -89,6 +89,7 @@ class _Collector:
         if self._running is not None:
             yield from _member_metrics(self._running)
             yield from _storage_metrics(self._running)
+            yield from _tenant_metrics(self._running)
 
 
 def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
@@ -113,6 +114,41 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "Indexes that were built with another collation version and must be rebuilt.",
         len(running.collation.mismatches),
     )
+
+
+def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
+    admission, workers = running.node.member.tenants, running.workers
+    for name, help_text, value in (
+        (
+            "requests_over_rate",
+            "Requests refused by the request rate of a database.",
+            admission.over_rate_total,
+        ),
+        (
+            "requests_over_share",
+            "Requests refused because their database or key had too many in flight.",
+            admission.over_share_total,
+        ),
+        (
+            "queries_preempted",
+            "Long queries restarted to give their worker to another tenant.",
+            workers.preemptions_total,
+        ),
+        (
+            "queries_cancelled",
+            "Long queries stopped because their client disconnected.",
+            workers.cancellations_total,
+        ),
+    ):
+        yield CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+    storage = GaugeMetricFamily(
+        "faunadb_database_storage_bytes",
+        "Storage of a child database and its descendants. Reported for at most 500 databases.",
+        labels=["database"],
+    )
+    for path, size_bytes in running.state.storage_by_database():
+        storage.add_metric([path], float(size_bytes))
+    yield storage
 
 
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:

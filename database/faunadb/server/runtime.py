@@ -32,8 +32,9 @@ from faunadb.node.applied_state import AppliedState
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.request import Caller, Query, Reply
+from faunadb.node.query.request import Caller, Cancel, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber
+from faunadb.node.tenants.tenant import UNVERIFIED, TenantPath
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
@@ -275,7 +276,7 @@ class MemberDatabase:
     def node(self) -> MemberDriver | None:
         return self.running.node if self.running is not None else None
 
-    def submit(self, query: Query, reply: Reply) -> None:
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
         if self.running is None:
             reply(
                 TooManyPending(
@@ -283,8 +284,8 @@ class MemberDatabase:
                     retry_after_s=1,
                 )
             )
-        else:
-            self.running.node.submit(query, reply)
+            return None
+        return self.running.node.submit(query, reply)
 
     def accepts(self, caller: Caller) -> bool:
         results: list[bool] = []
@@ -292,10 +293,16 @@ class MemberDatabase:
             node.act(lambda: results.append(node.member.accepts(caller)))
         return any(results)
 
-    def read_here(self, query: Query, reply: Reply) -> None:
+    def tenant(self, caller: Caller) -> TenantPath:
+        running = self.running
+        found = running and running.node.act(running.state.tenant_of, caller)
+        return (found or UNVERIFIED).path
+
+    def read_here(self, query: Query, reply: Reply) -> Cancel | None:
         running = self.running
         assert running is not None, "a stream is opened by a query, which needs a running member"
-        running.node.act(lambda: running.state.read_here(query, reply))
+        cancel = running.node.act(running.state.read_here, query, reply)
+        return cancel and partial(running.node.act, cancel)
 
     def applied_ts(self) -> int:
         return self.running.state.last_ts if self.running is not None else 0

@@ -75,6 +75,7 @@ class MemberServer:
         limits = Limits(connections_max=clients_max)
         tuning = settings.tuning
         limits = replace(limits, idle_s=tuning.idle_timeout_s, query_s=tuning.query_timeout_s)
+        limits = replace(limits, jwks_allowed=tuning.jwks_allowed)
         self._http_server = HttpServer(
             self._database,
             Authenticator(settings.root_secret),

@@ -52,6 +52,7 @@ class Tuning:
     query_cache_entries: int = 4096
     change_cache_keys: int = 100_000
     snapshot_log_mib: int | None = None  # None derives it from the size of the volume
+    jwks_allowed: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

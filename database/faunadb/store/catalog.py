@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
 from faunadb.errors import QueryError
+from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
@@ -27,7 +28,7 @@ from faunadb.store.buffer import Buffer
 from faunadb.store.catalog_writes import free_definition_id, free_index_id, prepare_collection
 from faunadb.store.databases import record_ancestors
 from faunadb.store.document_writes import WrittenDocument, encode_document
-from faunadb.store.index_backfill import backfill_step
+from faunadb.store.index_backfill import backfill_step, fail_build
 from faunadb.store.index_builds import end_build, next_build
 from faunadb.store.index_entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
@@ -38,6 +39,7 @@ from faunadb.store.schema import (
     definition_bytes,
 )
 from faunadb.store.staging import discard_staged, staged_version
+from faunadb.store.usage import used_bytes
 
 _SCHEMA_TOO_LARGE = (
     f"The schema of a database is limited to {SCHEMA_BYTES_MAX >> 22} MiB, where collections count "
@@ -197,5 +199,10 @@ class CatalogWriter(Generic[ViewT]):
         return view
 
     def backfill(self, index: int, is_late: Callable[[], bool]) -> None:
-        """Run one build step for the index with the ID `index` in this database."""
-        backfill_step(self._buffer, self._view.schema, self._compute, index, is_late)
+        """Run one build step for the index with the ID `index`. Over a storage quota, it fails."""
+        buffer, view = self._buffer, self._view
+        quotas = limits_on_path(view.ancestors, STORAGE_BYTES)
+        if any(used_bytes(buffer.reader, database) > quota for database, quota in quotas):
+            fail_build(buffer, view.schema, index)
+        else:
+            backfill_step(buffer, view.schema, self._compute, index, is_late)

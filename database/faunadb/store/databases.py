@@ -54,6 +54,14 @@ def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
     return known if len(known) == len(found) else None
 
 
+def parent_of(reader: Reader, number: int) -> int:
+    """Return the number of a database's parent, or `ROOT` if its ancestors are not recorded."""
+    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    if record is None:
+        return ROOT
+    return keys.parse_document_prefix(_definition_prefixes(record, number)[-1])[0]
+
+
 def deleted_at(reader: Reader, number: int) -> int | None:
     """Return when the database or an ancestor was deleted, in microseconds, or None if it exists.
 
@@ -79,11 +87,18 @@ def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
     while pending:
         number, path = pending.pop()
         yield number, path
-        start = keys.collection_prefix(number, SystemCollection.DATABASE)
-        for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
-            if found.live_at(ts):
-                name = str(mvcc.decode_fields(found.raw, found.ts)["name"])
-                pending.append((keys.entry_doc_id(found.prefix), f"{path}{name}/"))
+        pending += [
+            (child, f"{path}{name}/") for child, name in child_databases(reader, number, ts)
+        ]
+
+
+def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int, str]]:
+    """Yield the number and name of each direct child of the database `parent` at `ts`."""
+    start = keys.collection_prefix(parent, SystemCollection.DATABASE)
+    for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
+        if found.live_at(ts):
+            name = str(mvcc.decode_fields(found.raw, found.ts)["name"])
+            yield keys.entry_doc_id(found.prefix), name
 
 
 def _definition_prefixes(record: Version, number: int) -> list[bytes]:

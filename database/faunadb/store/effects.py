@@ -47,6 +47,8 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
     - `only_deletes` is True if the writes only let data go (see `freeing_writes.py`).
     - `stored_bytes` is the approximate space that the writes take in the state file.
+    - `quotas` are the (database, bytes) storage quotas that the writes count against.
+    - `may_write` is False if the query is a retry and its caller has no privilege to write.
     """
 
     base: tuple[int, int]
@@ -60,6 +62,8 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
     only_deletes: bool = False
     stored_bytes: int = 0
+    quotas: tuple[tuple[int, int], ...] = ()
+    may_write: bool = True
 
     @property
     def read_only(self) -> bool:

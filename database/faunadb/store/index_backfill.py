@@ -42,13 +42,28 @@ def backfill_step(
 
     The step ends early once `is_late` returns True, but always passes at least one document.
     """
+    if (found := _building(schema, number)) is None:
+        end_build(buffer, schema.scope, number)
+    else:
+        _index_batch(buffer, compute, *found, is_late)
+
+
+def fail_build(buffer: Buffer, schema: Schema, number: int) -> None:
+    """End the build of the index with the ID `number`, and mark the index as failed."""
+    if (found := _building(schema, number)) is None:
+        end_build(buffer, schema.scope, number)
+    else:
+        _finish(buffer, found[0].id, number, IndexStatus.FAILED)
+
+
+def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
+    """Return an index that is being built and its collection, or None if it has been dropped."""
     for coll in schema.collections.values():
         for definition in (coll, coll.staged) if coll.staged else (coll,):
             for index in definition.indexes:
                 if index.id == number and index.status is IndexStatus.BUILDING:
-                    _index_batch(buffer, compute, definition, index, is_late)
-                    return
-    end_build(buffer, schema.scope, number)  # The index has been dropped.
+                    return definition, index
+    return None
 
 
 def _index_batch(

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Self
 
 from faunadb.errors import QueryError
+from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import (
     DATABASES,
     Bound,
@@ -426,6 +427,7 @@ class QueryView:
             tuple(self._buffer.found_dead),
             only_frees_space(self._buffer),
             stored_bytes(writes) + stored_bytes((b"", raw) for _, raw in deferred),
+            limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
         )
 
 

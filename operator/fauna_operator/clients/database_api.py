@@ -87,7 +87,8 @@ class DatabaseClient:
         body: bytes | None,
     ) -> dict[str, Any]:
         scheme = "https" if connection.trusted_pem else "http"
-        secret = connection.root_secret + (f":{database}:admin" if database else "")
+        # Keys must remain revocable while the database is over its limits.
+        secret = connection.root_secret + (f":{database}:@unlimited" if database else "")
         try:
             async with (
                 self._session.database_slots,

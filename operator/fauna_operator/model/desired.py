@@ -142,6 +142,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     change_cache_keys: int | None = None
     snapshot_log_size: str | None = None
     cors_origins: tuple[str, ...] = ()
+    jwks_allow: tuple[str, ...] = ()
 
 
 class ServiceOptions(msgspec.Struct, frozen=True, rename="camel"):

@@ -212,6 +212,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         **{flag: int(seconds(text)) for flag, text in durations.items() if text},
         "--query-cache-entries": server.query_cache_entries,
         "--change-cache-keys": server.change_cache_keys,
+        "--jwks-allow": ",".join(server.jwks_allow) or None,
         "--snapshot-log-mib": max(1, quantity(log_size) // 2**20) if log_size else None,
     }
     return {flag: str(value) for flag, value in values.items() if value is not None}

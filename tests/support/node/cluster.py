@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from faunadb.errors import FaunaError
+from faunadb.errors import DeadlineExceeded, FaunaError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.applied_state import AppliedState
@@ -21,7 +21,7 @@ from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.node.leader import Evaluated
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.query.request import CANCELLED, Outcome, Query
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.ports import Identity, LogRestart, Verdict, WriteCost
 from faunadb.raft.core import Core, restore
@@ -134,6 +134,11 @@ class ManualWorkers:
             done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
 
         self.jobs.append((query, ts, 0, on_result))
+
+    def cancel(self, query: Query) -> None:
+        for job in [job for job in self.jobs if job[0] is query]:
+            self.jobs.remove(job)
+            job[3](DeadlineExceeded(CANCELLED))
 
     def evaluate(self) -> Callable[[], None]:
         """Evaluate the oldest job and return a function that delivers its result to the member."""

@@ -1,7 +1,7 @@
 """Parsing of the Authorization header into a `Caller`.
 
     secret [":" [path ":"] role]
-    role := admin | server | server-readonly | client | @role/Name | @doc/Coll/ID
+    role := admin | server | server-readonly | client | @role/Name | @doc/Coll/ID | @unlimited
 
 The root secret is compared here, in constant time. Any other secret is reduced to a claim: the key
 it refers to and a digest of its random part. The claim is verified, and the database path resolved,
@@ -35,6 +35,7 @@ ROOT_KEY_FORMAT = (
     "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
 ROOT_SECRET_CHARACTERS_MIN, ROOT_SECRET_DISTINCT_MIN = 16, 6
+UNLIMITED_SCOPE = "@unlimited"  # for the root secret: admin, without the limits of the database
 HEADERS_CACHED_MAX = 256
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
 
@@ -63,9 +64,11 @@ class Authenticator:
         if secret is None:
             raise Unauthorized("Access token required")
         if hmac.compare_digest(secret.key.encode(), self._root):
+            if secret.role == UNLIMITED_SCOPE:
+                return Caller(path=secret.database, ignores_limits=True)
             return Caller(role=secret.role or "admin", path=secret.database)
         claim = decode_secret(secret.key)
-        if claim is None:
+        if claim is None or secret.role == UNLIMITED_SCOPE:
             raise Unauthorized("Access token required")
         return Caller(role="", path=secret.database, claim=claim, requested_role=secret.role or "")
 
@@ -163,7 +166,7 @@ def _scoped(text: str) -> Secret | None:
 
 
 def _is_role(text: str) -> bool:
-    if text in BUILT_IN_ROLES:
+    if text in BUILT_IN_ROLES or text == UNLIMITED_SCOPE:
         return True
     kind, *parts = text.split("/")
     needed = {"@role": 1, "@doc": 2, "collections": 2}.get(kind)

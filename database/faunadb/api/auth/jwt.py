@@ -25,7 +25,6 @@ from faunadb.fql.auth.access_providers import audience_database, jwt_secret_clai
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller, Outcome, Query, Reply
 
 _HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
@@ -36,9 +35,16 @@ class KeyProvider(Protocol):
     """A source of the public keys published at a JWKS URI."""
 
     def find(
-        self, uri: str, kid: str | None, done: Callable[[RSAPublicKey | FaunaError], None]
+        self,
+        uri: str,
+        kid: str | None,
+        done: Callable[[RSAPublicKey | FaunaError], None],
+        tenant: tuple[int, ...],
     ) -> None:
-        """Call `done` once, immediately or later, with the key or an error."""
+        """Call `done` once, immediately or later, with the key or an error.
+
+        A fetch is charged to `tenant`, the path of the provider's database.
+        """
         ...
 
 
@@ -50,6 +56,7 @@ class _Header(msgspec.Struct, frozen=True):
 
 class _ProviderKeys(msgspec.Struct, frozen=True):
     jwks_uri: str
+    databases: tuple[int, ...]
 
 
 class Token(msgspec.Struct, frozen=True):
@@ -106,12 +113,15 @@ class JwtAuthenticator:
             elif outcome.http_status != HTTPStatus.OK:
                 done(unauthorized())
             else:
-                self._verify_signature(token, _jwks_uri(outcome), done)
+                provider = msgspec.json.decode(outcome.data, type=_ProviderKeys)
+                self._verify_signature(token, provider, done)
 
         request = SchemaRequest("keys", name=token.issuer, kind=str(token.database))
         self._submit(Query(b"", schema=request, is_probe=True), on_provider)
 
-    def _verify_signature(self, token: Token, uri: str, done: AuthCallback) -> None:
+    def _verify_signature(self, token: Token, provider: _ProviderKeys, done: AuthCallback) -> None:
+        uri = provider.jwks_uri
+
         def on_key(key: RSAPublicKey | FaunaError) -> None:
             if isinstance(key, FaunaError):
                 done(key)
@@ -120,8 +130,4 @@ class JwtAuthenticator:
             else:
                 done(unauthorized())
 
-        self._keys.find(uri, token.kid, on_key)
-
-
-def _jwks_uri(answer: QueryResponse) -> str:
-    return msgspec.json.decode(answer.data, type=_ProviderKeys).jwks_uri
+        self._keys.find(uri, token.kid, on_key, provider.databases)

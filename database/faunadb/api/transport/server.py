@@ -44,7 +44,7 @@ class HttpServer:
     ) -> None:
         self._loop = asyncio.get_running_loop()
         limits = limits or Limits()
-        self._keys = KeySets(self._loop.time)
+        self._keys = KeySets(self._loop.time, allowed=limits.jwks_allowed)
         routes = Routes(
             database,
             authenticator,

@@ -213,7 +213,15 @@ def _provider_role_failures(roles: Any) -> Iterator[ConstraintFailure]:
 
 
 def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
-    failures = non_null(identifier(data["name"], ("name",)))
+    failures = [*non_null(identifier(data["name"], ("name",)))]
+    failures += [
+        (
+            (("limits", name),),
+            f"The limit must be at least 1, but is {value}. Use null for no limit.",
+        )
+        for name, value in (data.get("limits") or {}).items()
+        if value is not None and value < 1
+    ]
     if old is None and len(rt.view.ancestors) >= DATABASE_DEPTH_MAX:
         text = f"Cannot create a database more than {DATABASE_DEPTH_MAX} levels below the root."
         return [*failures, ((), text)]

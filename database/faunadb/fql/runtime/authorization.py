@@ -25,7 +25,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, LambdaCode, ReadTime, Runtime
 from faunadb.fql.runtime.view import Document
-from faunadb.model.schema import FunctionDefinition, SystemCollection
+from faunadb.model.schema import FunctionDefinition, Schema, SystemCollection
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
 ADMIN_ONLY_COLLECTIONS = frozenset(
@@ -187,6 +187,21 @@ def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> 
         return rt.context.role in ("admin", "server")
     names = (function.name, function.alias)
     return _grant_allows(rt, _cached_grant(rt, "call", names, -function.id), args)
+
+
+def may_ever_write(context: Context, schema: Schema) -> bool:
+    """Return whether the caller has any privilege that can lead to a write, including `call`.
+
+    An identity's right to delete its own tokens does not count.
+    """
+    if context.role:
+        return context.role in ("admin", "server")
+    return any(
+        allowed and action not in READ_ACTIONS and action != "unrestricted_read"
+        for role in context.roles
+        for privilege in as_object_list(schema.roles.get(role, {}).get("privileges"))
+        for action, allowed in (privilege.get("actions") or {}).items()
+    )
 
 
 def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:

@@ -151,9 +151,10 @@ def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
     assert not view.ancestors, "a JWKS lookup runs in the root database"
     database = view.database(int(request.kind))
     provider = None if database is None else find_provider(database, request.name)
-    if provider is None:
+    if database is None or provider is None:
         return SchemaResponse(404, {"message": "Not found"})
-    return SchemaResponse(200, {"jwks_uri": provider.data["jwks_uri"]})
+    path = [definition.id for definition in database.ancestors] or [database.schema.scope]
+    return SchemaResponse(200, {"jwks_uri": provider.data["jwks_uri"], "databases": path})
 
 
 def _handle_item(

@@ -21,7 +21,7 @@ from faunadb.fql.auth.database_scope import select_database, with_inherited_sett
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
 from faunadb.fql.executor.computed_index import index_field_evaluator
-from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
+from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
@@ -235,10 +235,21 @@ class QueryEngine:
         """
         response, used = self.execute(query, view, budget)
         try:
-            return response, used.effects(base, term)
+            effects = used.effects(base, term)
+            if query.caller.ignores_limits:
+                effects = msgspec.structs.replace(effects, quotas=())
+            if query.attempt > 1 and effects.read_only and not self._may_write(query, view, budget):
+                effects = msgspec.structs.replace(effects, may_write=False)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
             return INTERNAL_ERROR_RESPONSE, Effects(base, term, view.snapshot_ts, ReadSet())
+        return response, effects
+
+    def _may_write(self, query: Query, root: QueryView, budget: Budget) -> bool:
+        entered = self.enter(query, root, budget)
+        return not isinstance(entered, QueryResponse) and may_ever_write(
+            entered[1], entered[0].schema
+        )
 
     def _execute(
         self, query: Query, view: QueryView, budget: Budget

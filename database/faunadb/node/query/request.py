@@ -16,9 +16,11 @@ from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.feed_request import FeedRequest
+from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
 
 ATTEMPTS_DEFAULT = 5
 HOLD_WITHOUT_LEADER_S = 5.0
+CANCELLED = "The query was cancelled because its client disconnected. Nothing was applied."
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True):
@@ -33,6 +35,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     path: tuple[str, ...] = ()  # database names, relative to the secret's database
     claim: SecretClaim | None = None
     requested_role: str = ""  # the role suffix of a claim's scoped secret, in the form of `role`
+    ignores_limits: bool = False  # only for the root secret with the scope `@unlimited`
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
@@ -49,6 +52,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     attempt: int = 1  # above 1, an earlier attempt may still be in flight
     feed: FeedRequest | None = None  # set for a feed request, whose `body` is empty
     schema: SchemaRequest | None = None  # set for a schema API request
+    tenant: Tenant = ROOT_TENANT  # set by the member that received the request
     hints: bool = False  # include performance hints in the summary
     typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
     # A read that only checks a secret. It sees every committed write, but gets no timestamp of its
@@ -66,3 +70,4 @@ class NotReadOnly(Exception):
 
 Outcome = QueryResponse | FaunaError  # an FQL error is a response, not a FaunaError
 Reply = Callable[[Outcome], None]
+Cancel = Callable[[], None]  # stops a query whose client has gone; it still gets its reply

@@ -14,10 +14,12 @@ from faunadb.errors import (
     InvalidRequest,
     Malformed,
     OutcomeUnknown,
+    QuotaExceeded,
     TooManyPending,
 )
 
 _ERROR_TYPES: dict[str, type[FaunaError]] = {
+    "quota": QuotaExceeded,
     "invalid": InvalidRequest,
     "pending": TooManyPending,
     "deadline": DeadlineExceeded,

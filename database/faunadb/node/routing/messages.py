@@ -16,6 +16,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.disk_admission import WriteAdmission
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.query.request import Query
+from faunadb.node.tenants.rates import Usage
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -93,6 +94,18 @@ class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
     ticket: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 
+class CancelForward(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """A request to stop the `Forward` with this `call`, because its client has disconnected."""
+
+    call: int
+
+
+class RateUsage(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """The request rates that the sender has used since its last report. See `tenants/rates.py`."""
+
+    usage: Usage
+
+
 NodeMessage = (
     Forward
     | Forwarded
@@ -102,6 +115,8 @@ NodeMessage = (
     | HashReport
     | ClusterTime
     | SnapshotTicket
+    | CancelForward
+    | RateUsage
 )
 NODE_MESSAGE_KIND = 1
 _encoder = msgspec.msgpack.Encoder()

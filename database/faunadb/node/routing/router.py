@@ -24,9 +24,18 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import RequestId
-from faunadb.node.query.request import HOLD_WITHOUT_LEADER_S, NotReadOnly, Outcome, Query, Reply
+from faunadb.node.query.request import (
+    CANCELLED,
+    HOLD_WITHOUT_LEADER_S,
+    Cancel,
+    NotReadOnly,
+    Outcome,
+    Query,
+    Reply,
+)
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.routing.messages import (
+    CancelForward,
     Forward,
     Forwarded,
     NodeMessage,
@@ -34,6 +43,7 @@ from faunadb.node.routing.messages import (
     ReadPointRequest,
 )
 from faunadb.node.run_queue import Work
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
@@ -81,6 +91,10 @@ class LocalMember(Protocol):
         """Evaluate a read-only query at `point`, once this member has applied its index."""
         ...
 
+    def cancel(self, query: Query) -> None:
+        """Fail `query`, which was passed to `write` or `read_at`, if it needs or has a worker."""
+        ...
+
     def now_us(self) -> int:
         """Return the cluster time, or 0 while this member does not know it."""
         ...
@@ -99,6 +113,10 @@ class _Pending(msgspec.Struct):
     sent_to: MemberId = NO_MEMBER
     proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
     send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
+    is_cancelled: bool = False  # the client has disconnected
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
 
 
 class _ReadBatch(msgspec.Struct, frozen=True):
@@ -119,7 +137,7 @@ class Router:
         local: LocalMember,
         clock: Clock,
         random: Random,
-        run: Callable[[Work], None] = lambda work: work(),
+        run: Callable[[Work, TenantPath], None] = lambda work, _: work(),
     ) -> None:
         self._run = run
         self._local, self._clock, self._random = local, clock, random
@@ -135,28 +153,35 @@ class Router:
     def pending_count(self) -> int:
         return len(self._pending)
 
-    def submit(self, query: Query, reply: Reply) -> None:
-        """Accept a query, and call `reply` exactly once with its outcome."""
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+        """Accept a query, and call `reply` exactly once with its outcome.
+
+        The result cancels the query. That takes effect when the query is routed, or on a tick.
+        """
         if len(self._pending) >= QUERIES_PENDING_MAX:
             message = f"This member has {QUERIES_PENDING_MAX} queries in flight. Retry later."
             reply(TooManyPending(message, retry_after_s=1))
-            return
+            return None
 
         now = self._clock.monotonic_s()
         deadline = now + query.timeout_ms / 1000
         call = self._next_call()
-        self._pending[call] = _Pending(
+        pending = self._pending[call] = _Pending(
             query,
             reply,
             deadline,
             read_only=True,
             hold_until_s=min(deadline, now + HOLD_WITHOUT_LEADER_S),
         )
-        self._run(lambda: self._route(call))
+        self._run(lambda: self._route(call), query.tenant.path)
+        return pending.cancel
 
     def _route(self, call: int) -> None:
         pending = self._pending.get(call)
         if pending is None:
+            return
+        if pending.is_cancelled:
+            self._finish(call, DeadlineExceeded(CANCELLED))
             return
         try:
             pending.read_only = self._local.is_read_only(pending.query)
@@ -227,7 +252,7 @@ class Router:
                 self._retry(call)
 
     def tick(self) -> None:
-        """Fail the queries that timed out, and retry the unsent ones."""
+        """Fail the queries that timed out, stop the cancelled ones, and retry the unsent ones."""
         now = self._clock.monotonic_s()
         self._unsent = [call for call in self._unsent if call in self._pending]
         unsent = set(self._unsent)
@@ -239,6 +264,12 @@ class Router:
                 self._finish(
                     call, _unanswered_error(pending, now, "The leader did not respond in time.")
                 )
+            elif pending.is_cancelled:
+                # This is repeated, because the query may not have reached a worker's queue yet.
+                if pending.sent_to in (NO_MEMBER, self._local.own_id):
+                    self._local.cancel(pending.query)
+                else:
+                    self._local.send(pending.sent_to, CancelForward(call))
         if self._unsent and self._local.leader:
             self._resend()
 

@@ -9,6 +9,8 @@ A job fails at its deadline. Its worker is killed then, unless the job has run f
 the worker needed to start. Without that grace period, a busy node could start workers forever, each
 to be killed by a job that had spent almost all its time in the queue.
 
+The same applies to a job that is cancelled. `scheduler.py` shares the workers between tenants.
+
 Workers have the member's scheduling priority, because logins and schema changes depend on them. To
 protect the latency of short queries, one CPU is kept free of workers: when all CPUs are busy, the
 kernel stops searching for a free one, and a waking task waits for another task's slice to end.
@@ -26,7 +28,6 @@ import contextlib
 import os
 import socket
 import subprocess
-from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -37,7 +38,7 @@ import msgspec
 from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import Evaluated
-from faunadb.node.query.request import Query
+from faunadb.node.query.request import CANCELLED, Query
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.protocol import (
@@ -50,12 +51,13 @@ from faunadb.node.workers.protocol import (
     encode_frame,
     join_result,
 )
+from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 
-JOBS_WAITING_MAX = 512
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
+_QUEUE_FULL_MESSAGE = "Too many long queries are waiting for a worker. Retry later."
 _WORKER_DIED_MESSAGE = (
     "The worker process exited while evaluating the query. The query may need too much memory."
 )
@@ -68,13 +70,15 @@ def worker_cpus(cpus: set[int]) -> set[int]:
     return cpus - {min(cpus)} if len(cpus) > 1 else cpus
 
 
-class _Task(msgspec.Struct, eq=False):
+class _Task(Scheduled, eq=False):
     query: Query
     ts: int
     term: int
     deadline_s: float
     done: Callable[[JobResult | FaunaError], None]
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
+    timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
+    grace_s: float = 0.0  # the least time for which that worker runs it
 
 
 class WorkerPool:
@@ -101,7 +105,9 @@ class WorkerPool:
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
         self._workers_max = workers_max
-        self._waiting: deque[_Task] = deque()
+        self._scheduler = WorkerScheduler[_Task](workers_max)
+        self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
+        self.preemptions_total = self.cancellations_total = 0
         self._workers_count = 0
         self._busy_count = 0  # workers that run a job
         self._wants_spare = False
@@ -142,6 +148,14 @@ class WorkerPool:
 
         self._enqueue(query, ts, 0, deadline_s, on_result)
 
+    def cancel(self, query: Query) -> None:
+        task = next((task for task in self._scheduler.jobs() if task.query is query), None)
+        if task is not None and task.timer is not None:
+            self.cancellations_total += 1
+            self._interrupt(task, task.since_s + task.grace_s - self._clock.monotonic_s())
+            self._scheduler.discard(task)
+            self._deliver(task, DeadlineExceeded(CANCELLED))
+
     def warm_up(self) -> None:
         """Start a worker if there is none, so that the next job need not wait for a start."""
         if not self._workers_count:
@@ -152,6 +166,7 @@ class WorkerPool:
         """Process jobs until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(self._preempt_periodically())
                 for share in range(1, self._workers_max + 1):
                     group.create_task(self._run_slot(share))
         finally:
@@ -165,21 +180,39 @@ class WorkerPool:
         deadline_s: float,
         done: Callable[[JobResult | FaunaError], None],
     ) -> None:
-        if len(self._waiting) >= JOBS_WAITING_MAX:
-            message = f"{JOBS_WAITING_MAX} long queries are waiting for a worker. Retry later."
-            done(TooManyPending(message, retry_after_s=1))
+        if not self._scheduler.has_room(query.tenant.path):
+            done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
             return
-        task = _Task(query, ts, term, deadline_s, done)
-        remaining_s = deadline_s - self._clock.monotonic_s()
+        now_s = self._clock.monotonic_s()
+        task = _Task(query, ts, term, deadline_s, done, tenant=query.tenant.path, since_s=now_s)
+        remaining_s = deadline_s - now_s
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
         if remaining_s > 0:
-            self._waiting.append(task)
+            self._scheduler.add(task)
             self._changed.set()
 
     def _expire(self, task: _Task) -> None:
-        with contextlib.suppress(ValueError):  # a worker has taken it
-            self._waiting.remove(task)
+        self._scheduler.discard(task)
         self._deliver(task, DeadlineExceeded(_DEADLINE_MESSAGE))
+
+    async def _preempt_periodically(self) -> None:
+        while True:
+            await self._until(lambda: self._scheduler.waiting_count)
+            await asyncio.sleep(WAIT_S / 2)
+            if (task := self._scheduler.preempt(self._clock.monotonic_s())) is not None:
+                self.preemptions_total += 1
+                self._preempted.add(task)
+                self._interrupt(task, 0.0)
+            self._changed.set()  # a restraint may have ended
+
+    @staticmethod
+    def _interrupt(task: _Task, after_s: float) -> None:
+        """Stop the worker that runs `task`, if there is one, unless it finishes in time."""
+        if task.timeout is not None and not task.timeout.expired():
+            task.timeout.reschedule(asyncio.get_running_loop().time() + after_s)
+
+    def _next_task(self) -> _Task | None:
+        return self._scheduler.next(self._clock.monotonic_s())
 
     async def _until(self, condition: Callable[[], object]) -> None:
         while not condition():
@@ -187,7 +220,8 @@ class WorkerPool:
             await self._changed.wait()
 
     def _needs_worker(self) -> bool:
-        return self._wants_spare or len(self._waiting) > self._workers_count - self._busy_count
+        free_count = self._workers_count - self._busy_count
+        return self._wants_spare or self._scheduler.waiting_count > free_count
 
     async def _run_slot(self, share: int) -> None:
         """Run one worker process after another, whenever the pool needs one more."""
@@ -198,9 +232,10 @@ class WorkerPool:
             try:
                 await self._run_worker(share)
             except OSError as error:
-                if self._waiting:  # failing a job for each attempt bounds the attempts
+                if task := self._next_task():  # failing a job for each attempt bounds the attempts
                     message = f"Cannot start a worker process: {error}. Retry later."
-                    self._deliver(self._waiting.popleft(), TooManyPending(message))
+                    self._scheduler.discard(task)
+                    self._deliver(task, TooManyPending(message))
             self._workers_count -= 1
 
     async def _run_worker(self, share: int) -> None:
@@ -211,17 +246,31 @@ class WorkerPool:
             await _wait_until_ready(worker)
             grace_s = self._clock.monotonic_s() - started_s
             while not worker.is_exhausted:
-                was_idle = not self._waiting
-                await self._until(lambda: self._waiting)
+                was_idle = False
+                while (task := self._next_task()) is None:
+                    was_idle = True
+                    await self._until(self._next_task)
                 if was_idle and worker.process.poll() is not None:
                     return  # it was killed while idle, so the job waits for its replacement
-                task = self._waiting.popleft()
+                self._scheduler.start(task, self._clock.monotonic_s())
                 self._busy_count += 1
                 outcome = await self._run_job(worker, task, share, grace_s)
                 self._busy_count -= 1
-                self._deliver(task, outcome)
+                self._end_job(task, outcome)
         finally:
             await self._stop_worker(worker)
+
+    def _end_job(self, task: _Task, outcome: JobResult | FaunaError) -> None:
+        """Report the outcome of a job, or queue the job again if it was preempted."""
+        task.timeout = None
+        self._scheduler.finish(task)
+        was_interrupted = task in self._preempted and isinstance(outcome, DeadlineExceeded)
+        self._preempted.discard(task)
+        if was_interrupted and task.timer is not None:
+            self._scheduler.add(task)
+        else:
+            self._deliver(task, outcome)
+        self._changed.set()
 
     async def _spawn(self) -> "_Worker":
         parent_end, child_end = socket.socketpair()
@@ -261,8 +310,9 @@ class WorkerPool:
         query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
         job = Job(query, task.ts, task.term, *self._job_context(), share)
         worker.is_exhausted = True  # not reusable unless it responds
+        task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:
-            async with asyncio.timeout(max(remaining_s, grace_s)):
+            async with task.timeout:
                 worker.writer.write(encode_frame(job))
                 (length,) = LENGTH.unpack(await worker.reader.readexactly(LENGTH.size))
                 if length > JOB_BYTES_MAX:

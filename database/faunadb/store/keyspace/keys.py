@@ -1,5 +1,6 @@
 """The layout of keys in the ordered key-value store.
 
+    c scope                                              the storage that a child database uses
     m name                                               state metadata
     r creation time (u64) nonce (16)                     idempotency records, oldest first
     s scope  ~ts                                         a schema change at ts
@@ -63,6 +64,10 @@ def key_ts(key: bytes) -> int:
 
 def schema_prefix(scope: int) -> bytes:
     return _SCHEMA.pack(SCHEMA, scope)
+
+
+def usage_key(scope: int) -> bytes:
+    return _SCHEMA.pack(b"c", scope)
 
 
 def collection_prefix(scope: int, coll: int) -> bytes:

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Blocked
+from fauna_operator.model.desired import quantity, seconds
 from fauna_operator.render import names
 
 KIND = "FaunaDatabase"
@@ -46,6 +47,24 @@ class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
     overlap: str = "1h"
 
 
+class LimitsSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The limits of a database. None means no limit."""
+
+    requests_per_second: int | None = None
+    storage: str | None = None
+    query_timeout: str | None = None
+
+    @property
+    def fields(self) -> dict[str, int | None]:
+        """Return the `limits` of the `Database` document. None removes a limit."""
+        timeout = self.query_timeout
+        return {
+            "requests_per_second": self.requests_per_second,
+            "storage_bytes": int(quantity(self.storage)) if self.storage else None,
+            "query_timeout_ms": int(seconds(timeout) * 1000) if timeout else None,
+        }
+
+
 class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     """The spec of a FaunaDatabase. A setting of None is left as it is in the database."""
 
@@ -57,11 +76,13 @@ class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
     keys: tuple[KeySpec, ...] = ()
     endpoint: str = ""
     reclaim_policy: str = "Retain"
+    limits: LimitsSpec | None = None
 
     @property
-    def settings(self) -> dict[str, bool]:
+    def settings(self) -> dict[str, object]:
         """Return the fields of the `Database` document that the spec sets."""
-        fields = {"typechecked": self.typechecked, "protected": self.protected}
+        limits = None if self.limits is None else self.limits.fields
+        fields = {"typechecked": self.typechecked, "protected": self.protected, "limits": limits}
         return {name: value for name, value in fields.items() if value is not None}
 
 

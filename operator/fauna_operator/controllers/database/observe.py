@@ -29,7 +29,15 @@ from fauna_operator.render import names
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
-if (database.exists()) database { typechecked, protected } else null
+if (!database.exists()) null else ({
+  typechecked: database!.typechecked,
+  protected: database!.protected,
+  limits: {
+    requests_per_second: database!.limits?.requests_per_second,
+    storage_bytes: database!.limits?.storage_bytes,
+    query_timeout_ms: database!.limits?.query_timeout_ms
+  }
+})
 """
 CONTENTS_QUERY = """{
   roles: Role.all().map(.name).toArray(),

@@ -49,23 +49,23 @@ V1_PERIOD = {"cpu/cpu.cfs_period_us": "100000"}
 @pytest.mark.parametrize(
     ("cpus", "files", "expected"),
     [
-        (1, {}, (1, 768)),
+        (1, {}, (2, 768)),
         (4, {}, (4, 768)),
         (64, {}, (8, 768)),
         (64, {"cpu.max": "max 100000"}, (8, 768)),
-        (64, {"cpu.max": "25000 100000"}, (1, 768)),
+        (64, {"cpu.max": "25000 100000"}, (2, 768)),
         (64, {"cpu.max": "250000 100000"}, (3, 768)),
         (2, {"cpu.max": "400000 100000"}, (2, 768)),
         (64, {"pod/cpu.max": "200000 100000", "pod/db/cpu.max": "max 100000"}, (2, 768)),
         (64, {"other/cpu.max": "100000 100000"}, (8, 768)),
         (64, {"cpu/cpu.cfs_quota_us": "-1", **V1_PERIOD}, (8, 768)),
         (64, {"cpu/cpu.cfs_quota_us": "300000", **V1_PERIOD}, (3, 768)),
-        (64, {"cpu/v1/cpu.cfs_quota_us": "5000", "cpu/v1/cpu.cfs_period_us": "5000"}, (1, 768)),
+        (64, {"cpu/v1/cpu.cfs_quota_us": "5000", "cpu/v1/cpu.cfs_period_us": "5000"}, (2, 768)),
         (64, {"memory.max": 256 * MIB}, (1, 96)),
         (64, {"memory.max": 512 * MIB}, (2, 128)),
         (64, {"pod/db/memory.max": 2048 * MIB}, (4, 256)),
         (64, {"memory/v1/memory.limit_in_bytes": 1024 * MIB}, (2, 256)),
-        (1, {"memory.max": 1024 * MIB}, (1, 256)),
+        (1, {"memory.max": 1024 * MIB}, (2, 256)),
     ],
 )
 def test_worker_count_follows_the_cpu_limit_and_fits_the_memory_limit(

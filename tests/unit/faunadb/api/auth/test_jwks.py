@@ -14,6 +14,7 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from faunadb.api.auth import jwks
+from faunadb.api.auth.destinations import Destinations, parse_allowed
 from faunadb.api.auth.jwks import (
     CACHE_TTL_S,
     REFETCH_INTERVAL_S,
@@ -22,7 +23,7 @@ from faunadb.api.auth.jwks import (
     parse_keys,
 )
 from faunadb.cli.dev_ca import write_dev_ca
-from faunadb.errors import KeysUnreachable, Unauthorized
+from faunadb.errors import KeysUnreachable, TooManyPending, Unauthorized
 from support.jwt import jwk, private_key, published
 
 
@@ -49,8 +50,10 @@ class Issuer:
 
 
 @asynccontextmanager
-async def running_issuer(folder: Path) -> AsyncIterator[Issuer]:
-    write_dev_ca(folder, "0" * 32, {"m": ["127.0.0.1"]}, now=dt.datetime.now(dt.UTC))
+async def running_issuer(
+    folder: Path, allowed: tuple[str, ...] = ("127.0.0.0/8",)
+) -> AsyncIterator[Issuer]:
+    write_dev_ca(folder, "0" * 32, {"m": ["127.0.0.1", "issuer.test"]}, now=dt.datetime.now(dt.UTC))
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(folder / "m" / "tls.crt", folder / "m" / "tls.key")
     issuer, app = Issuer(), web.Application()
@@ -60,7 +63,7 @@ async def running_issuer(folder: Path) -> AsyncIterator[Issuer]:
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     issuer.uri = f"https://127.0.0.1:{runner.addresses[0][1]}/keys"
     trusted = ssl.create_default_context(cafile=str(folder / "ca.crt"))
-    issuer.keys = KeySets(lambda: issuer.now_s, trusted)
+    issuer.keys = KeySets(lambda: issuer.now_s, trusted, allowed)
     async with asyncio.TaskGroup() as group:
         fetching = group.create_task(issuer.keys.run())
         await asyncio.sleep(0)
@@ -162,3 +165,70 @@ def test_unusable_keys_are_skipped(change: dict[str, str]) -> None:
     """The other keys in the set are still used."""
     body = json.dumps({"keys": [{**jwk("k1"), **change}, jwk("k2")]}).encode()
     assert ["k2"] == [name for name, _ in parse_keys(body)]
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["127.0.0.1", "0.0.0.0", "10.96.0.1", "172.16.0.1", "192.168.1.1", "169.254.169.254",
+     "100.64.0.1", "192.0.0.192", "224.0.0.1", "::", "::1", "fe80::1", "fd00::1", "fec0::1",
+     "::ffff:127.0.0.1", "::127.0.0.1", "64:ff9b::a9fe:a9fe", "2002:a00:1::"],
+)  # fmt: skip
+def test_internal_address_is_not_permitted(address: str) -> None:
+    assert not Destinations().permits(address)
+
+
+def test_public_and_allowed_addresses_are_permitted() -> None:
+    destinations = Destinations(parse_allowed("sso.auth.svc, 10.1.0.0/16,fd00::1"))
+
+    assert all(map(destinations.permits, ["8.8.8.8", "2606:4700::1", "10.1.2.3", "fd00::1"]))
+    assert not destinations.permits("10.2.0.1")
+    with pytest.raises(ValueError, match="not a host name"):
+        parse_allowed("https://sso")
+
+
+def test_loopback_is_not_contacted_by_default(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running_issuer(tmp_path, allowed=()) as issuer:
+            uri = issuer.uri
+            for host in ("127.0.0.1", "localhost", "2130706433", "[::ffff:127.0.0.1]"):
+                issuer.uri = uri.replace("127.0.0.1", host)
+                assert KeysUnreachable is await issuer.find()
+            assert 0 == issuer.fetches
+
+    asyncio.run(scenario())
+
+
+def test_checked_address_is_used_without_a_second_lookup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The name does not exist in DNS. A URI with credentials is never fetched."""
+
+    async def resolve(self: Destinations, host: str) -> list[str]:
+        return ["127.0.0.1"]
+
+    monkeypatch.setattr(Destinations, "resolve", resolve)
+    monkeypatch.setenv("no_proxy", "*")
+
+    async def scenario() -> None:
+        async with running_issuer(tmp_path) as issuer:
+            issuer.uri = issuer.uri.replace("127.0.0.1", "issuer.test")
+            assert isinstance(await issuer.find(), RSAPublicKey)
+            issuer.uri = issuer.uri.replace("//", "//user:word@")
+            assert KeysUnreachable is await issuer.find()
+            assert 1 == issuer.fetches
+
+    asyncio.run(scenario())
+
+
+def test_one_database_cannot_start_all_fetches(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running_issuer(tmp_path) as issuer:
+            refused: list[object] = []
+            for n in range(100):
+                issuer.keys.find(f"https://10.0.0.1/{n}", None, refused.append, (1, n))
+            assert {TooManyPending} == set(map(type, refused))
+            other = asyncio.get_running_loop().create_future()
+            issuer.keys.find(issuer.uri, "k1", other.set_result, (2,))
+            assert isinstance(await other, RSAPublicKey)
+
+    asyncio.run(scenario())

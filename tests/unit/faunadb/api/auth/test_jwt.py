@@ -41,7 +41,7 @@ AccessProvider.create({ name: "p", issuer: "https://id", jwks_uri: "https://id/k
 class FakeKeySets:
     """A key source that knows the keys of a single URL."""
 
-    def find(self, uri: str, kid: str | None, callback: Any) -> None:
+    def find(self, uri: str, kid: str | None, callback: Any, tenant: object) -> None:
         if uri != "https://id/keys":
             callback(KeysUnreachable("unknown URL"))
             return

@@ -1,0 +1,22 @@
+"""The `limits` of a `Database` document, which apply to that database and all its descendants.
+
+The document is stored in the parent, so no secret of the database itself can change them.
+"""
+
+from collections.abc import Sequence
+
+from faunadb.model.schema import Document
+
+REQUESTS_PER_SECOND = "requests_per_second"
+STORAGE_BYTES = "storage_bytes"
+QUERY_TIMEOUT_MS = "query_timeout_ms"
+
+
+def limits_on_path(databases: Sequence[Document], name: str) -> tuple[tuple[int, int], ...]:
+    """Return (database number, value) for each of the definitions that sets the limit `name`."""
+    found = []
+    for database in databases:
+        limits = database.data.get("limits")
+        if isinstance(limits, dict) and isinstance(value := limits.get(name), int):
+            found.append((database.id, int(value)))
+    return tuple(found)

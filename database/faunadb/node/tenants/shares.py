@@ -1,0 +1,46 @@
+"""The sharing of a fixed budget, such as memory or open streams, between tenants.
+
+A database or key may hold at most `HELD_PER_FREE` times as much as it leaves free for its siblings.
+A single tenant can therefore use most of the budget, but never all of it, and its limit falls as
+others arrive. This is the dynamic threshold of shared switch buffers (Choudhury and Hahne, 1998),
+applied at each level of the tree of tenants.
+"""
+
+from faunadb.node.tenants.tenant import TenantPath, branches
+
+HELD_PER_FREE = 3
+
+
+class Shares:
+    """Tracks how much of `capacity` each tenant holds. The root secret may take all of it."""
+
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
+        self.used = 0
+        self._held: dict[TenantPath, int] = {}
+
+    def allows(self, path: TenantPath, amount: int) -> bool:
+        """Return whether the tenant may take `amount` more."""
+        free = self._capacity - self.used - amount
+        if not path or path[:1] not in self._held:
+            return free >= 0
+        for branch in branches(path):
+            held = self._held.get(branch)
+            if held is None:
+                break  # a newcomer may use the room that its siblings had to leave
+            free = min(free, HELD_PER_FREE * free - held - amount)
+        return free >= 0
+
+    def take(self, path: TenantPath, amount: int) -> None:
+        """Charge `amount` to the tenant, whether or not it is allowed."""
+        self.used += amount
+        if path:
+            held = self._held
+            for branch in branches(path):
+                if total := held.get(branch, 0) + amount:
+                    held[branch] = total
+                else:
+                    held.pop(branch, None)
+
+    def release(self, path: TenantPath, amount: int) -> None:
+        self.take(path, -amount)
