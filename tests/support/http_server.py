@@ -22,7 +22,7 @@ from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember
 from faunadb.node.query.feed_request import FeedRequest, OpenedStream
-from faunadb.node.query.request import Caller, Outcome, Query, Reply
+from faunadb.node.query.request import Caller, Cancel, Outcome, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber, Subscriptions
 from faunadb.store.changes import ORDINAL_MAX, KeyRange, collection_key_range
 from faunadb.store.keyspace.keys import document_prefix, suffix
@@ -40,6 +40,7 @@ class FakeDatabase:
 
     def __init__(self) -> None:
         self.queries: list[Query] = []
+        self.cancelled: list[Query] = []
         self.held: list[Reply] | None = None
         self.outcome: Outcome | None = None
         self.subscriptions = Subscriptions()
@@ -52,12 +53,13 @@ class FakeDatabase:
             "ab" * 16, 1, 0, (ClientMember(1, "dev", "http://dev:8443", "voter", leader=True),), 7
         )
 
-    def submit(self, query: Query, reply: Reply) -> None:
+    def submit(self, query: Query, reply: Reply) -> Cancel:
         self.queries.append(query)
         if self.held is not None:
             self.held.append(reply)
         else:
             reply(self.outcome if self.outcome is not None else self.evaluate(query))
+        return lambda: self.cancelled.append(query)
 
     def accepts(self, caller: Caller) -> bool:
         return self.knows_keys

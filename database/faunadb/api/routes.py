@@ -37,7 +37,8 @@ from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Caller, Outcome, Query
+from faunadb.node.query.request import Caller, Cancel, Outcome, Query
+from faunadb.node.tenants.tenant import TenantPath
 
 _METHODS = {
     "/query/1": ("POST",),
@@ -63,6 +64,7 @@ class Request(msgspec.Struct):
     body: bytes
     caller: Caller | FaunaError | None = None  # the result of `Gate`; None until it is known
     on_authenticated: Callable[[], None] | None = None  # called if `Routes` accepts the secret
+    cancel: Cancel | None = None  # stops the request's query, once it has been submitted
 
 
 Respond = Callable[[Response | StreamingResponse], None]
@@ -114,6 +116,10 @@ class Routes:
 
         self.gate.authenticate(request.headers.get("authorization"), on_result)
 
+    def tenant(self, caller: Caller) -> TenantPath:
+        """Return the tenant that an authenticated caller's resources are charged to."""
+        return self._database.tenant(caller) if caller.claim is not None or caller.path else ()
+
     def _route(self, path: str, query_string: str, request: Request, respond: Respond) -> None:
         if path not in _METHODS:
             self._route_by_prefix(path, query_string, request, respond)
@@ -158,7 +164,7 @@ class Routes:
         def reply(outcome: Outcome) -> None:
             respond(schema_response(schema_request, outcome, colors=colors))
 
-        self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, reply)
 
     def _environment(self, request: Request, respond: Respond) -> None:
         try:
@@ -176,7 +182,7 @@ class Routes:
         except FaunaError as error:
             respond(feed_response(error))
             return
-        self._database.submit(query, lambda outcome: respond(feed_response(outcome)))
+        request.cancel = self._database.submit(query, lambda o: respond(feed_response(o)))
 
     def _stream(self, request: Request, respond: Respond) -> None:
         try:
@@ -219,7 +225,7 @@ class Routes:
             hints=options.hints,
             typecheck_unspecified=options.typecheck is None,
         )
-        self._database.submit(query, reply)
+        request.cancel = self._database.submit(query, reply)
 
     def _ping(self, query_string: str) -> Response:
         try:

@@ -305,7 +305,7 @@ class AppliedState:
             return UNVERIFIED
 
     def with_tenant(self, query: Query) -> Query:
-        tenant = self.tenant_of(query.caller)
+        tenant = UNVERIFIED if query.is_probe else self.tenant_of(query.caller)
         if tenant is ROOT_TENANT:
             return query
         timeout_ms = min(query.timeout_ms, tenant.timeout_ms or query.timeout_ms)

@@ -60,6 +60,11 @@ def cache_bytes_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
     return min(CACHE_BYTES_MAX, cgroups.memory_bytes() // 32)
 
 
+def unsent_bytes_max(default_bytes: int, cgroups: Cgroups = _OWN_CGROUPS) -> int:
+    """Return the limit on the responses that clients have not read."""
+    return min(default_bytes, cgroups.memory_bytes() // 8)
+
+
 def encrypted_connections_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
     """Return the maximum number of client connections when the client API uses TLS."""
     count = cgroups.memory_bytes() // 4 // TLS_CONNECTION_BYTES

@@ -43,6 +43,7 @@ from faunadb.server.memory import (
     configure_malloc,
     encrypted_connections_max,
     trim_heap_periodically,
+    unsent_bytes_max,
 )
 from faunadb.server.peer_inbox import PeerInbox
 from faunadb.server.runtime import MemberDatabase, RunningMember
@@ -75,7 +76,11 @@ class MemberServer:
         limits = Limits(connections_max=clients_max)
         tuning = settings.tuning
         limits = replace(limits, idle_s=tuning.idle_timeout_s, query_s=tuning.query_timeout_s)
-        limits = replace(limits, jwks_allowed=tuning.jwks_allowed)
+        limits = replace(
+            limits,
+            jwks_allowed=tuning.jwks_allowed,
+            unsent_bytes_max=unsent_bytes_max(limits.unsent_bytes_max),
+        )
         self._http_server = HttpServer(
             self._database,
             Authenticator(settings.root_secret),

@@ -49,6 +49,8 @@ _PIECE_BYTES = 4096
 _LINE_BYTES = 32  # overhead counted per header line, as in HTTP/2
 _ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # absolute-form (RFC 9112, 3.2.2)
 _THROTTLE_S = 0.002  # pause between reads of a rejected upload, to throttle its sender
+_STATUS_LINE_START = b"HTTP/1.1 "
+_PROBE_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0)  # one for each of those bytes
 _SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
 _BAD_REQUEST = channel_error(400, "bad request")
 _REQUEST_TIMEOUT = channel_error(408, "request timeout: Client timed out.")
@@ -98,6 +100,8 @@ class Http1:
         self._stalled_since_s: float | None = None
         self._stream: StreamProducer | None = None  # the streaming response in progress
         self._unsent_bytes = 0
+        self._dispatched: Request | None = None  # the request whose query is in progress
+        self._probed_bytes = 0  # of its response, which `_probe` has already sent
         self._upload: Upload | None = None  # the request whose body is being received
         self._start_message()
 
@@ -300,12 +304,35 @@ class Http1:
 
         def respond(response: Response | StreamingResponse) -> None:
             upload.release()
+            self._dispatched = request.cancel = None
             if not isinstance(response, StreamingResponse):
                 self._respond(response, method, keep_alive=keep_alive, trace=trace)
             elif not self._upgrade_to_http2(response, request):
                 self._begin_stream(response, trace)
 
+        self._dispatched = request
         self._state.dispatch(request, respond)
+        if self._eof_received:
+            self._schedule_probe()
+
+    def _schedule_probe(self) -> None:
+        if self._dispatched is not None and self._probed_bytes < len(_PROBE_DELAYS_S):
+            delay_s = _PROBE_DELAYS_S[self._probed_bytes]
+            asyncio.get_running_loop().call_later(delay_s, self._probe, self._dispatched)
+
+    def _probe(self, request: Request) -> None:
+        """Send one byte of the response early, to find out whether the client has gone.
+
+        A closed connection looks like a half-closed one, whose client still wants the response,
+        until a write fails. Every response begins with the same bytes.
+        """
+        if request is self._dispatched and not self._transport.is_closing():
+            if request.cancel is not None:
+                self._probed_bytes += 1
+                self._transport.write(
+                    _STATUS_LINE_START[self._probed_bytes - 1 : self._probed_bytes]
+                )
+            self._schedule_probe()
 
     def _upgrade_to_http2(self, streaming: StreamingResponse, request: Request) -> bool:
         """Upgrade to HTTP/2 if the client offered it and sent nothing since. Return success."""
@@ -373,7 +400,8 @@ class Http1:
             b"" if keep else b"connection: close\r\n",
         )
         body = b"" if method == "HEAD" else response.body
-        self._transport.write(head + end + body)
+        self._transport.write(head[self._probed_bytes :] + end + body)
+        self._probed_bytes = 0
         self._count_unsent()
         self._idle_since_s = self._state.now_s()
         if not keep:
@@ -385,13 +413,12 @@ class Http1:
             self._update_reading()
 
     def _count_unsent(self) -> None:
-        """Update the unsent byte count. Above the global limit, drop a client with a backlog."""
+        """Update the unsent byte count. Above the tenant's share, drop a client with a backlog."""
         waiting = self._transport.get_write_buffer_size()
         if waiting or self._unsent_bytes:
-            self._state.unsent_bytes += waiting - self._unsent_bytes
+            self._intake.count_unsent(waiting - self._unsent_bytes)
             self._unsent_bytes = waiting
-            too_many = self._state.unsent_bytes > self._limits.unsent_bytes_max
-            if too_many and waiting > self._limits.header_bytes_max:
+            if waiting > self._limits.header_bytes_max and self._intake.has_too_much_unsent:
                 self._transport.abort()
 
     def _close(self, linger_s: float) -> None:
@@ -453,6 +480,7 @@ class Http1:
         self._finished = self._eof_received = True
         if self._stream is not None or not (self._responding or self._queue):
             self._transport.close()
+        self._schedule_probe()
 
     def expire(self, now_s: float) -> None:
         """Enforce the write, request and idle timeouts. Called once a second."""
@@ -471,7 +499,9 @@ class Http1:
         """Release the resources of a closed connection. Later responses are discarded."""
         if self._stream is not None:
             self._stream.lost()
-        self._state.unsent_bytes -= self._unsent_bytes
+        if self._dispatched is not None and self._dispatched.cancel is not None:
+            self._dispatched.cancel()
+        self._intake.count_unsent(-self._unsent_bytes)
         self._unsent_bytes = 0
         self._finished = True
         self._drop()

@@ -7,8 +7,8 @@ wait in `_unsent` until the client's flow-control window allows them.
 Input is parsed one frame at a time, so that `Intake` can interrupt a flood. Frame and header block
 sizes are checked before h2 buffers them, and h2 limits the size of the decoded headers.
 
-Note: resetting a stream does not cancel its query. The request counts as in flight until the query
-finishes, so a client cannot accumulate work by opening and resetting streams.
+Note: resetting a stream cancels its query, but the request counts as in flight until the query has
+ended, so a client cannot accumulate work by opening and resetting streams.
 """
 
 import asyncio
@@ -54,6 +54,7 @@ class _Stream(msgspec.Struct):
 
     traceparent: str  # of the response
     upload: Upload | None = None
+    dispatched: Request | None = None  # while its query is in progress
 
 
 class _StreamSink:
@@ -297,12 +298,14 @@ class Http2:
         upload = self._upload(stream_id)
         if upload is None:
             return
-        self._streams[stream_id].upload = None
+        stream = self._streams[stream_id]
+        stream.upload, stream.dispatched = None, upload.request
         upload.finish()
         self._in_flight += 1
 
         def respond(response: Response | StreamingResponse) -> None:
             self._in_flight -= 1
+            stream.dispatched = upload.request.cancel = None
             upload.release()
             if isinstance(response, StreamingResponse):
                 self._begin_streaming(stream_id, response)
@@ -331,6 +334,8 @@ class Http2:
         stream = self._streams.pop(stream_id, None)
         if stream is not None:
             self._release(stream)
+            if stream.dispatched is not None and stream.dispatched.cancel is not None:
+                stream.dispatched.cancel()
         unsent = self._unsent.pop(stream_id, None)
         self._count_unsent(-len(unsent) if unsent is not None else 0)
         producer = self._producers.pop(stream_id, None)
@@ -386,14 +391,14 @@ class Http2:
         self._count_unsent(len(data))
         self._send_body(stream_id)
         limits, unsent_bytes = self._limits, self._unsent_bytes
-        too_many = self._state.unsent_bytes > limits.unsent_bytes_max
+        too_many = unsent_bytes > 0 and self._intake.has_too_much_unsent
         if unsent_bytes > (limits.header_bytes_max if too_many else limits.responses_bytes_max):
             self._close(_ERROR.ENHANCE_YOUR_CALM)
         self._schedule_flush()
 
     def _count_unsent(self, more_bytes: int) -> None:
         self._unsent_bytes += more_bytes
-        self._state.unsent_bytes += more_bytes
+        self._intake.count_unsent(more_bytes)
 
     def _send_body(self, stream_id: int) -> None:
         """Send as much pending data as the client's flow-control window allows."""

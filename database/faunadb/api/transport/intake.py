@@ -6,6 +6,8 @@ event loop (safety rule 29 in `docs/internals/safety.md`).
 
 A connection is anonymous until one of its requests has had a valid secret. Anonymous connections
 have a time slice and a memory budget of their own, so they cannot use up those of the others.
+A connection is charged to the tenant of its first valid secret. It stays anonymous while that
+tenant has its full share of the connections.
 """
 
 import asyncio
@@ -14,6 +16,9 @@ import itertools
 from collections.abc import Callable
 from time import monotonic
 from typing import Protocol
+
+from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.tenant import TenantPath
 
 TURN_S = 0.001
 AUTHENTICATED_SLICE_S = 0.02
@@ -42,6 +47,7 @@ class Lane:
 
     After a full slice, the lane rests for as long as it has worked for anonymous connections. They
     therefore get at most half of the time. Those that have used up the fewest turns go first.
+    Authenticated connections take turns by top-level database, however many each of them has.
     """
 
     def __init__(self, slice_s: float) -> None:
@@ -49,12 +55,18 @@ class Lane:
         self._loop = asyncio.get_running_loop()
         self._waiting: list[tuple[int, int, Intake]] = []
         self._sequence = itertools.count()
+        self._round = 0  # of the running turn
+        self._last_rounds: dict[TenantPath, int] = {}  # of each database's last queued turn
         self._spent_s = self._anonymous_s = 0.0
         self._is_running = self._is_scheduled = False
 
     def add(self, intake: "Intake") -> None:
         """Queue a turn for `intake`."""
-        priority = 0 if intake.is_authenticated else intake.full_turns
+        priority = intake.full_turns
+        if intake.is_authenticated:
+            database = intake.tenant[:1]
+            priority = max(self._round, self._last_rounds.get(database, 0)) + 1
+            self._last_rounds[database] = priority
         heapq.heappush(self._waiting, (priority, next(self._sequence), intake))
         if not self._is_scheduled:
             self._is_scheduled = True
@@ -67,7 +79,7 @@ class Lane:
         self._is_running = True
         try:
             while self._waiting and self._spent_s < self._slice_s:
-                intake, began_s = heapq.heappop(self._waiting)[2], monotonic()
+                (self._round, _, intake), began_s = heapq.heappop(self._waiting), monotonic()
                 intake.take_turn(began_s + TURN_S)
                 took_s = monotonic() - began_s
                 self._spent_s += took_s
@@ -88,12 +100,17 @@ class Lane:
         if self._waiting:
             self._loop.call_soon(self._end_slice)
             self.run()
+        else:
+            self._last_rounds.clear()
 
 
 class InputBudgets:
-    """The parsing time of all connections, and the memory of the anonymous ones."""
+    """The parsing time of all connections, the memory of anonymous ones, and tenants' shares."""
 
-    def __init__(self, anonymous_bytes_max: int) -> None:
+    def __init__(
+        self, anonymous_bytes_max: int, connections_max: int, unsent_bytes_max: int
+    ) -> None:
+        self.connections, self.unsent = Shares(connections_max), Shares(unsent_bytes_max)
         self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
         self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
         self.anonymous_bytes = 0
@@ -127,18 +144,37 @@ class Intake:
         self._on_authenticated = on_authenticated
         self.parser: Parser | None = None
         self.is_authenticated = False
+        self.tenant: TenantPath = ()
+        self._unsent_bytes = 0
         self.full_turns = self.request_bytes = 0
         self._data, self._at = b"", 0
         self._holds: set[object] = set()
         self._after_input: Callable[[], None] | None = None
         self._is_queued = self._is_paused = self._is_closed = False
 
-    def authenticate(self) -> None:
-        """Record that a request on this connection had a valid secret."""
-        if not self.is_authenticated:
+    def authenticate(self, tenant: TenantPath = ()) -> None:
+        """Record that a request on this connection had a valid secret of `tenant`."""
+        if self.is_authenticated or self._is_closed:
+            return
+        budgets = self._budgets
+        budgets.unsent.release(self.tenant, self._unsent_bytes)
+        budgets.unsent.take(tenant, self._unsent_bytes)
+        self.tenant = tenant
+        if not tenant or budgets.connections.allows(tenant, 1):
+            budgets.connections.take(tenant, 1)
             self.is_authenticated = True
             self._on_authenticated()
             self.measure()
+
+    def count_unsent(self, more_bytes: int) -> None:
+        """Record a change in the response bytes that the client has not read."""
+        self._unsent_bytes += more_bytes
+        self._budgets.unsent.take(self.tenant, more_bytes)
+
+    @property
+    def has_too_much_unsent(self) -> bool:
+        """Whether the connection's tenant is over its share of the unread responses."""
+        return not self._budgets.unsent.allows(self.tenant, 0)
 
     def received(self, data: bytes) -> None:
         """Parse `data` now or in later turns."""
@@ -214,6 +250,8 @@ class Intake:
 
     def close(self) -> None:
         """Discard the unparsed input of a closed connection."""
+        if self.is_authenticated and not self._is_closed:
+            self._budgets.connections.release(self.tenant, 1)
         self._is_closed, self._data, self._after_input = True, b"", None
         self.parser = None
         self._holds.clear()

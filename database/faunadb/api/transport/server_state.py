@@ -14,6 +14,7 @@ from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
+from faunadb.node.tenants.shares import Shares
 
 THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
 
@@ -24,12 +25,15 @@ class ServerState:
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
         self.limits, self.now_s = limits, now_s
         self._routes, self.gate = routes, routes.gate
-        self.input = InputBudgets(limits.anonymous_bytes_max)
+        self.input = InputBudgets(
+            limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
+        )
         self.connections = 0
         self.connections_refused_total = 0
         self.requests_in_flight = 0
         self.bodies_bytes = 0
-        self.unsent_bytes = 0  # response bytes that clients have not read yet
+        self.tenant = routes.tenant
+        self.body_shares = Shares(limits.bodies_bytes_max)  # of tenants other than the root secret
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500
         self.durations = Histogram()
@@ -60,6 +64,11 @@ class ServerState:
                 respond(response)
 
         self._routes.handle(request, done)
+
+    @property
+    def unsent_bytes(self) -> int:
+        """The response bytes that clients have not read yet."""
+        return self.input.unsent.used
 
     @property
     def streams(self) -> Streams:

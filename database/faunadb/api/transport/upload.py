@@ -6,6 +6,7 @@ is verified, and a request with an invalid secret is answered without the rest o
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from faunadb.api.responses import Response
 from faunadb.api.routes import Request
@@ -13,6 +14,7 @@ from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
 from faunadb.node.query.request import Caller
+from faunadb.node.tenants.tenant import UNVERIFIED
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
 
@@ -33,6 +35,7 @@ class Upload:
         "_is_verifying",
         "_reserved_bytes",
         "_state",
+        "_tenant",
         "began_s",
         "is_trusted",
         "request",
@@ -50,10 +53,11 @@ class Upload:
         authorization = request.headers.get("authorization")
         request.caller = state.gate.recognize(authorization)
         self.is_trusted = request.caller is not None or state.gate.is_familiar(authorization)
+        self._tenant = UNVERIFIED.path if request.caller is None else state.tenant(request.caller)
         if self.is_trusted:
-            intake.authenticate()
+            intake.authenticate(self._tenant)
         else:
-            request.on_authenticated = intake.authenticate
+            request.on_authenticated = partial(intake.authenticate, self._tenant)
 
     @property
     def is_too_large(self) -> bool:
@@ -83,7 +87,7 @@ class Upload:
                 return
             self.request.caller, self.is_trusted = result, isinstance(result, Caller)
             if self.is_trusted:
-                self._intake.authenticate()
+                self._intake.authenticate(self._tenant)
             else:
                 self.release()
             done(self.is_trusted)
@@ -122,6 +126,8 @@ class Upload:
     def release(self) -> None:
         """Release the request's memory. Further calls do nothing."""
         self._state.release_body(self._reserved_bytes)
+        if self._tenant:
+            self._state.body_shares.release(self._tenant, self._reserved_bytes)
         self._reserved_bytes, self._body, self._is_open = 0, b"", False
         if self._anonymous_bytes:
             self._intake.request_bytes -= self._anonymous_bytes
@@ -139,7 +145,17 @@ class Upload:
             limit_bytes //= 2  # a proxy sends anonymous requests on authenticated connections
         elif max(self._declared_bytes, len(self._body) + size_bytes) <= limits.small_request_bytes:
             limit_bytes += limit_bytes // 4  # large uploads cannot take this part
+        tenant, shares = self._tenant, self._state.body_shares
+        is_exempt = not tenant or (
+            tenant == UNVERIFIED.path and limit_bytes > limits.bodies_bytes_max
+        )
+        if not is_exempt and not shares.allows(
+            tenant, size_bytes
+        ):  # small JWT requests always pass
+            return self._state.too_many
         if not self._state.reserve_body(size_bytes, limit_bytes):
             return self._state.too_many
+        if tenant:
+            shares.take(tenant, size_bytes)
         self._reserved_bytes += size_bytes
         return None

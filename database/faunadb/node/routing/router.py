@@ -114,6 +114,7 @@ class _Pending(msgspec.Struct):
     proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
     send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
     is_cancelled: bool = False  # the client has disconnected
+    is_finished: bool = False
 
     def cancel(self) -> None:
         self.is_cancelled = True
@@ -174,7 +175,8 @@ class Router:
             hold_until_s=min(deadline, now + HOLD_WITHOUT_LEADER_S),
         )
         self._run(lambda: self._route(call), query.tenant.path)
-        return pending.cancel
+        # The caller's reference to a finished query would form a cycle that keeps its body alive.
+        return None if pending.is_finished else pending.cancel
 
     def _route(self, call: int) -> None:
         pending = self._pending.get(call)
@@ -386,6 +388,7 @@ class Router:
             return
         if isinstance(outcome, FaunaError) and pending.send_count > 1:
             outcome = OutcomeUnknown(f"{outcome} An earlier leader may have applied it.")
+        pending.is_finished = True
         pending.reply(outcome)
 
     def _next_call(self) -> int:

@@ -136,8 +136,9 @@ def test_usage_equals_the_stored_pairs_and_falls_when_history_expires(one: Host)
     one.data("Database.byName('c')!.delete()", caller=admin)
     assert [QuotaExceeded] == send(one, LARGE, admin)
 
-    one.cluster.now_s += 3600
-    one.cluster.tick(5 * SECONDS)
+    for _ in range(3):
+        one.cluster.now_s += 1200
+        one.cluster.tick(3 * SECONDS)
 
     assert [200] == send(one, LARGE, admin)
     assert 0 == usage(one, 2)

@@ -1,0 +1,103 @@
+"""Tests that the client port cancels abandoned queries and shares its budgets between tenants.
+
+The fake database numbers a tenant by the length of its name.
+"""
+
+import contextlib
+import socket
+
+import httpx
+import pytest
+
+from faunadb.api.limits import MIB, Limits
+from faunadb.errors import RateLimited
+from support.http_client import (
+    H2Client,
+    connected,
+    http1_head,
+    http1_query,
+    until_closed,
+    wait_until,
+)
+from support.http_server import ServerThread, query_body, running_server
+
+HOSTILE, OTHER = "secret:a:admin", "secret:bb:admin"
+
+
+def post(server: ServerThread, secret: str, body: bytes, path: str = "/query/1") -> httpx.Response:
+    headers = {"authorization": f"Bearer {secret}"}
+    return httpx.post(server.url + path, content=body, headers=headers, timeout=30, trust_env=False)
+
+
+def test_closing_an_http1_connection_cancels_its_query() -> None:
+    with running_server() as server:
+        server.database.held = []
+        with connected(server) as sock:
+            sock.sendall(http1_query())
+        wait_until(lambda: bool(server.database.cancelled))
+
+
+def test_half_closed_connection_gets_an_intact_response() -> None:
+    with running_server() as server, connected(server) as sock:
+        server.database.held = []
+        sock.sendall(http1_query())
+        sock.shutdown(socket.SHUT_WR)
+        probed = sock.recv(1) + sock.recv(1)
+
+        server.release_held()
+
+        assert (probed + until_closed(sock)).startswith(b"HTTP/1.1 200 OK\r\n")
+        assert not server.database.cancelled
+
+
+def test_resetting_an_http2_stream_cancels_only_its_query() -> None:
+    with running_server() as server, connected(server) as sock:
+        server.database.held = []
+        client = H2Client(sock)
+        client.begin()
+        client.send_query("1")
+        client.h2.reset_stream(client.send_query("2"))
+        client.flush()
+
+        wait_until(lambda: bool(server.database.cancelled))
+        assert server.database.queries[1:] == server.database.cancelled
+
+
+@pytest.mark.parametrize("path", ["/query/1", "/feed/1", "/stream/1", "/schema/1/update"])
+def test_exceeded_rate_is_429_with_retry_after(path: str) -> None:
+    with running_server() as server:
+        server.database.outcome = RateLimited("too fast", retry_after_s=1.2)
+        if "schema" in path:
+            headers = {"authorization": "Bearer secret"}
+            response = httpx.get(f"{server.url}/schema/1/files", headers=headers, trust_env=False)
+        else:
+            response = post(server, "secret", b'{"token":"t"}', path)
+
+        assert (429, "2") == (response.status_code, response.headers["retry-after"])
+
+
+def test_unfinished_uploads_leave_room_for_another_tenant() -> None:
+    with (
+        running_server(Limits(bodies_bytes_max=4 * MIB)) as server,
+        contextlib.ExitStack() as stack,
+    ):
+        for count in range(1, 5):
+            sock = stack.enter_context(connected(server))
+            sock.sendall(http1_head(MIB + 1, HOSTILE) + b" " * MIB)
+            held_bytes = min(count, 2) * MIB
+            wait_until(lambda: server.http_server.state.bodies_bytes >= held_bytes)  # noqa: B023
+            if count > 2:
+                assert sock.recv(12).endswith(b"429")
+
+        assert 200 == post(server, OTHER, query_body("1") + b" " * MIB).status_code
+
+
+def test_tenant_with_every_connection_cannot_lock_out_another() -> None:
+    body = query_body("1")
+    with running_server(Limits(connections_max=12)) as server, contextlib.ExitStack() as stack:
+        for _ in range(12):
+            sock = stack.enter_context(connected(server))
+            sock.sendall(http1_head(len(body), HOSTILE) + body)
+            assert sock.recv(12).endswith(b"200")
+
+        assert 200 == post(server, OTHER, body).status_code
