@@ -166,7 +166,7 @@ MUTATIONS = (
     Mutation(
         name="read misses applied entries that are not flushed",
         file="node/applied_state.py",
-        old="self.when_stored(lambda: self.run_queue.run(evaluate))",
+        old="self.when_stored(lambda: self.run_queue.run(evaluate, tenant), tenant)",
         new="self.run_queue.run(evaluate)",
         test=f"{TESTS}/test_member.py::test_read_sees_applied_writes_before_next_tick",
     ),

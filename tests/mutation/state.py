@@ -38,8 +38,8 @@ MUTATIONS = (
     Mutation(
         name="removal misses writes from its own batch",
         file="state_machine.py",
-        old="                self._flush()\n                pairs",
-        new="                pairs",
+        old="self._flush_usage()  # while",
+        new="# while",
         test=f"{MACHINE}::test_version_removal_sees_writes_of_same_batch",
     ),
     Mutation(

@@ -17,8 +17,7 @@ MUTATIONS = (
     Mutation(
         name="write is acknowledged before it is committed",
         file="node/leader.py",
-        old="self._proposals[index] = "
-        "_Proposal(self.term, query.request, response, [done], deadline_s)",
+        old="self._proposals[index] = proposal",
         new="done(response)",
         test=f"{NODE}/test_member.py::test_responses_wait_for_log_sync",
     ),

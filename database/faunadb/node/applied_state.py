@@ -355,7 +355,8 @@ class AppliedState:
         done: Callable[[Outcome | NotReadOnly], None],
     ) -> None:
         evaluate = partial(self._read_or_delegate, query, ts, deadline_s, done)
-        self.when_stored(lambda: self.run_queue.run(evaluate, query.tenant.path), query.tenant.path)
+        tenant = query.tenant.path
+        self.when_stored(lambda: self.run_queue.run(evaluate, tenant), tenant)
 
     def _read_or_delegate(
         self,

@@ -662,9 +662,8 @@ class Leader:
         self._backlog_shares.take(*share)
         if writes and evaluated.effects.quotas:
             self._tip.claim_quotas(index, evaluated.effects)
-        self._proposals[index] = _Proposal(
-            self.term, query.request, response, [done], deadline_s, share
-        )
+        proposal = _Proposal(self.term, query.request, response, [done], deadline_s, share)
+        self._proposals[index] = proposal
         if query.request is not None:
             self._requests[query.request] = index
 
