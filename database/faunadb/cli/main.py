@@ -140,7 +140,13 @@ _jwks_allow_option = click.option(
     "names under .localhost and .internal are always allowed. Repeat for each name.",
 )
 def dev(
-    data_dir: Path, listen: Address, secret: str, cors_origins: list[str], hosts: tuple[str, ...], *, jwks_allowed: tuple[str, ...]
+    data_dir: Path,
+    listen: Address,
+    secret: str,
+    cors_origins: list[str],
+    hosts: tuple[str, ...],
+    *,
+    jwks_allowed: tuple[str, ...],
 ) -> None:
     """Run a single-member database for local development.
 

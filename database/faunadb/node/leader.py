@@ -716,11 +716,9 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
 
 def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:
     """Return the tenant of a write and its part of the backlog, which also limits their number."""
-    path, least = query.tenant.path, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX
-    if not path:
-        return path, least
-    size_bytes = sum([len(key) + len(raw) for key, raw in evaluated.effects.writes])
-    return path, min(max(least, size_bytes + len(evaluated.response.data)), BACKLOG_BYTES_MAX // 2)
+    size_bytes = evaluated.effects.stored_bytes + len(evaluated.response.data)
+    size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
+    return query.tenant.path, min(size_bytes, BACKLOG_BYTES_MAX // 2)
 
 
 def _too_large_for_disk(cost: WriteCost) -> TooManyPending:

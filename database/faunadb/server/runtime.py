@@ -18,6 +18,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from faunadb.cache import MEMO
 from faunadb.disk.boot_id import current_boot
@@ -94,15 +95,7 @@ class RunningMember:
             workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
             ended=self._release_stale_readers,
         )
-        MEMO.bytes_max = cache_bytes_max()
-        self.engine = QueryEngine(
-            key,
-            incarnation,
-            random.bytes,
-            InternalErrorLog(logger),
-            programs_max=settings.tuning.query_cache_entries,
-            programs_bytes_max=MEMO.bytes_max,
-        )
+        self.engine = _create_engine(settings, key, incarnation, logger)
         self.state = AppliedState(
             self.directory.state,
             self.engine,
@@ -346,6 +339,21 @@ class MemberDatabase:
         if scope == "read":
             return self.node.member.core.commit > 0
         return bool(self.node.member.leader)
+
+
+def _create_engine(
+    settings: MemberSettings, key: bytes, incarnation: bytes, logger: Logger
+) -> QueryEngine:
+    """Return the member's query engine, and size the caches of compiled code."""
+    MEMO.bytes_max = cache_bytes_max()
+    return QueryEngine(
+        key,
+        incarnation,
+        SystemRandom().bytes,
+        InternalErrorLog(logger),
+        programs_max=settings.tuning.query_cache_entries,
+        programs_bytes_max=MEMO.bytes_max,
+    )
 
 
 def cursor_key(settings: MemberSettings) -> bytes:

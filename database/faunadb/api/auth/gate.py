@@ -93,7 +93,7 @@ class Gate:
             self._verify(authorization, self._probes.submit, on_result)
 
     def _verify(
-        self, authorization: str, submit: Callable[[Query, Reply], None], done: AuthCallback
+        self, authorization: str, submit: Callable[[Query, Reply], object], done: AuthCallback
     ) -> None:
         def finish(result: Caller | FaunaError) -> None:
             if isinstance(result, Caller):

@@ -97,7 +97,7 @@ def parse_token(text: str) -> Token | None:
 class JwtAuthenticator:
     """Verifies JWT signatures and converts the tokens to callers. `submit` runs a query."""
 
-    def __init__(self, submit: Callable[[Query, Reply], None], keys: KeyProvider) -> None:
+    def __init__(self, submit: Callable[[Query, Reply], object], keys: KeyProvider) -> None:
         self._submit, self._keys = submit, keys
 
     def authenticate(self, text: str, done: AuthCallback) -> None:

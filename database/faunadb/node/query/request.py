@@ -52,12 +52,12 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     attempt: int = 1  # above 1, an earlier attempt may still be in flight
     feed: FeedRequest | None = None  # set for a feed request, whose `body` is empty
     schema: SchemaRequest | None = None  # set for a schema API request
-    tenant: Tenant = ROOT_TENANT  # set by the member that received the request
     hints: bool = False  # include performance hints in the summary
     typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
     # A read that only checks a secret. It sees every committed write, but gets no timestamp of its
     # own, so it can cause no log entry. Its `txn_ts` must not reach a client.
     is_probe: bool = False
+    tenant: Tenant = ROOT_TENANT  # set by the member that received the request
 
 
 class NotReadOnly(Exception):

@@ -53,6 +53,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "queryTimeout"): "30s",
     ("server", "idleTimeout"): "10m",
     ("server", "corsOrigins"): ["https://app.example"],
+    ("server", "jwksAllow"): ["10.1.0.0/16"],
     ("server", "shutdownDelay"): "30s",
     ("server", "shutdownTimeout"): "1m",
     ("server", "snapshotLogSize"): "1Gi",
