@@ -11,6 +11,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -131,6 +132,10 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
     """Each way out works while writes are refused. Then writes and space come back unaided."""
     with small_cluster(tmp_path, voters, spares=1) as members:
         leader, spare = members.leader(), members.members[-1]
+
+        def has_logged(event: str) -> bool:
+            return any(event in member.log.read_text() for member in members.members)
+
         for text in (
             'Collection.create({name: "Big", history_days: 30})',
             'Big.definition.update({indexes: {byN: {terms: [{field: "n"}]}}})',
@@ -141,6 +146,7 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
             assert query(leader, text).data
         count = fill(leader, "Big.create({n: 1, blob: blob}).id", blob=BLOB)
         wait_until(lambda: members.leader().status()["writes"] == "deletes_only", "it is reported")
+        wait_until(lambda: has_logged("disk_nearly_full"), "it is logged")
 
         back_up(members, tmp_path / "backups")
         members.add_voters([spare])
@@ -163,6 +169,8 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
             return all(disk["free_bytes"] > 0.8 * VOLUME_BYTES for disk in disks)
 
         wait_until(has_space_back, "the state files, snapshots and logs have shrunk")
+        for event in ("disk_space_recovered", "compaction_completed"):
+            wait_until(partial(has_logged, event), f"{event} is logged")
         assert count * len(BLOB) > 30 * MIB
         assert voters + 1 == len(members.alive)
 

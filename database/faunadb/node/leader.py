@@ -75,7 +75,8 @@ BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 NO_SPACE = (
     "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
     "Expand the members' volumes, or delete documents, drop indexes, collections or databases, or "
-    "lower history_days. Writes resume when the history of the deleted data has expired."
+    "lower history_days. Writes resume when the history of the deleted data has expired, which "
+    "takes history_days plus about 25 minutes."
 )
 NO_SPACE_LEFT = (
     "The write was rejected because a member's disk is full; even deletes are not accepted. "

@@ -18,6 +18,7 @@ from faunadb.histogram import Histogram
 if TYPE_CHECKING:  # workers import this module and must not load the member code
     from faunadb.disk.wal.writer_thread import WalThread
     from faunadb.node.member import Member
+    from faunadb.server.compactor import Compactor
 
 POLL_INTERVAL_S = 0.2
 STACK_FRAMES_MAX = 12
@@ -102,6 +103,28 @@ async def log_raft_changes(member: "Member", logger: Logger) -> None:
                 learners=[peer.id for peer in configuration.learners],
             )
         await asyncio.sleep(POLL_INTERVAL_S)
+
+
+async def log_disk_changes(member: "Member", compactor: "Compactor", logger: Logger) -> None:
+    """Log which writes this member's volume has space for, and the result of each compaction."""
+    writes, completed, error = "all", 0, ""
+    while True:
+        await asyncio.sleep(POLL_INTERVAL_S)
+        before, writes = writes, member.admission.local_level().label
+        if writes == "all" != before:
+            logger.event("disk_space_recovered", writes=writes)
+        elif writes != before:
+            logger.event(
+                "disk_nearly_full",
+                level="warning",
+                writes=writes,
+                message="expand the volume or delete data",
+            )
+        if compactor.completed != completed:
+            logger.event("compaction_completed", count=compactor.completed)
+        if compactor.error and compactor.error != error:
+            logger.event("compaction_failed", level="warning", error=compactor.error)
+        completed, error = compactor.completed, compactor.error
 
 
 async def log_stalls(wal: "WalThread", delays: Histogram, logger: Logger) -> None:

@@ -189,7 +189,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Cluster time minus the median of the voters' wall clocks. Negative if it is behind them.",
         time.offset_us / 1e6 if time is not None else 0,
     )
-    yield _gauge("accepting_writes", "1 if client writes are enabled.", member.state.is_open)
+    yield _gauge(
+        "accepting_writes",
+        "1 if client writes are enabled and there is disk space for them.",
+        member.state.is_open and member.admission.level().label == "all",
+    )
     yield _gauge(
         "snapshot_in_progress",
         "1 while this member is taking a snapshot.",

@@ -38,7 +38,7 @@ from faunadb.server.context import MemberContext
 from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.drainer import Drainer
 from faunadb.server.exit_codes import IO_ERROR, fail
-from faunadb.server.log import Logger, log_raft_changes, log_stalls
+from faunadb.server.log import Logger, log_disk_changes, log_raft_changes, log_stalls
 from faunadb.server.memory import (
     configure_malloc,
     encrypted_connections_max,
@@ -199,12 +199,18 @@ class MemberServer:
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
         member_task = group.create_task(running.run())
-        raft_log_task = group.create_task(log_raft_changes(running.node.member, self._log))
-        stall_log_task = group.create_task(log_stalls(running.wal, running.node.delays, self._log))
+        member = running.node.member
+        log_tasks = [
+            group.create_task(log_raft_changes(member, self._log)),
+            group.create_task(
+                log_disk_changes(member, running.snapshots.policy.compactor, self._log)
+            ),
+            group.create_task(log_stalls(running.wal, running.node.delays, self._log)),
+        ]
         await self._stopped.wait()
         self._log.event("server_stopping")
-        raft_log_task.cancel()
-        stall_log_task.cancel()
+        for task in log_tasks:
+            task.cancel()
         await self._hand_over(running)
         network.close()
         await network_task
