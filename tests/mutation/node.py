@@ -203,7 +203,7 @@ MUTATIONS = (
         file="node/leader.py",
         old="        if self._is_staging:\n            self._held.append(partial(self.read_point",
         new="        if False:\n            self._held.append(partial(self.read_point",
-        test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
+        test=f"{BOUNDED}::test_read_point_includes_staged_transaction",
     ),
     Mutation(
         name="write overtakes a staged transaction",

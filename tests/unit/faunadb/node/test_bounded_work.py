@@ -425,6 +425,16 @@ def test_queries_wait_while_large_transaction_is_staged(
     assert large[0].txn_ts < later[0].txn_ts
 
 
+def test_read_point_includes_staged_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader, points = start(), list[Any]()
+    large = begin_staging(leader, for_each_id("Job.create({id: i})", 1100), monkeypatch)
+
+    leader.member.read_point(1, 0, points.append)
+    finish(leader, large)
+
+    assert [leader.member.core.last.index] == [point.index for point in points]
+
+
 def test_dead_range_does_not_hide_staged_writes(
     queue: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
