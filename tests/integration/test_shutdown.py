@@ -26,8 +26,6 @@ pytestmark = pytest.mark.process
 
 SETTINGS = ("--shutdown-delay=4", "--shutdown-timeout=15", "--log-format=json")
 
-JAVASCRIPT_SENDERS = 4  # in restarts.cjs
-
 
 class Service:
     """A TCP proxy that sends new connections to `target` and, like kube-proxy, keeps old ones."""
@@ -88,12 +86,7 @@ def await_writes(members: Cluster, count: int = 100) -> None:
 
 
 def test_official_drivers_lose_no_query_when_members_stop_or_are_removed() -> None:
-    """The first member to stop is the leader. Every write is applied exactly once.
-
-    Node.js itself refuses a request that it has queued but not sent when GOAWAY arrives, and the
-    JavaScript driver does not retry it. That is the only error allowed. The count of documents
-    shows that such a query did not run.
-    """
+    """The first member to stop is the leader. Every write is applied exactly once."""
     with cluster(3, arguments=SETTINGS) as members:
         leader = members.leader()
         second, third = (member for member in members.members if member is not leader)
@@ -120,10 +113,8 @@ def test_official_drivers_lose_no_query_when_members_stop_or_are_removed() -> No
             second.kill()
             await_writes(members)
 
-        refused = results["javascript"].errors
         assert [] == results["python"].errors
-        assert [] == [error for error in refused if "NGHTTP2_REFUSED_STREAM" not in error]
-        assert len(refused) <= 2 * JAVASCRIPT_SENDERS, "at most one for each sender and hand-over"
+        assert [] == results["javascript"].errors
         assert all(each.succeeded for each in results.values())
         assert sum(each.succeeded for each in results.values()) == documents(third)
         assert {1, 2, 3} == proxy.busy

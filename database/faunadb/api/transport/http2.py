@@ -41,6 +41,8 @@ _ENCODER_TABLE_BYTES_MAX = 64 * 1024  # for response headers, whatever size the 
 _WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
 # A graceful GOAWAY that rejects no request, because some may be in transit (RFC 9113, 6.8).
 _GOAWAY = hyperframe.frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
+_HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
+_HOLD_REQUESTS_FACTOR = 4  # raises the limit of concurrent requests, which pile up in that time
 _ERROR = h2.errors.ErrorCodes
 _SETTING = h2.settings.SettingCodes
 
@@ -131,6 +133,8 @@ class Http2:
         self._block_began_s: float | None = None
         self._closed = False
         self._goaway_received = self._goaway_sent = False
+        self._holding = False  # no output is written until GOAWAY has been sent
+        self._requests_max = self._limits.requests_per_connection_max
         self._paused = False
         self._flush_scheduled = False
         self._idle_since_s = self._progress_s = state.now_s()
@@ -138,7 +142,7 @@ class Http2:
         self._h2.local_settings = h2.settings.Settings(
             client=False,
             initial_values={
-                _SETTING.MAX_CONCURRENT_STREAMS: self._limits.requests_per_connection_max,
+                _SETTING.MAX_CONCURRENT_STREAMS: self._requests_max,
                 _SETTING.MAX_HEADER_LIST_SIZE: self._limits.header_bytes_max,
                 _SETTING.INITIAL_WINDOW_SIZE: _WINDOW_BYTES,
                 _SETTING.ENABLE_PUSH: 0,
@@ -274,7 +278,7 @@ class Http2:
             for name, value in event.headers or ()
         }
         stream_id = event.stream_id or 0
-        if self._in_flight >= self._limits.requests_per_connection_max:
+        if self._in_flight >= self._requests_max:
             self._reset(stream_id, _ERROR.REFUSED_STREAM)
             self._on_reset(stream_id)  # h2 will not report the client's own reset of this stream
             return
@@ -355,7 +359,7 @@ class Http2:
         if self._closed or stream_id not in self._streams:
             return
         if self._state.closing:
-            self._send_goaway()
+            self._ask_to_reconnect()
         headers = [
             (":status", str(response.status)),
             *response.headers,
@@ -454,15 +458,36 @@ class Http2:
 
     def _flush(self) -> None:
         self._flush_scheduled = False
+        if self._holding:
+            return
         data = self._h2.data_to_send()
         if data and not self._transport.is_closing():
             self._transport.write(data)
 
+    def _ask_to_reconnect(self) -> None:
+        """Hold back all output for `_HOLD_S`, and then send GOAWAY ahead of it.
+
+        Node.js fails a request that it has queued but not sent when it reads GOAWAY, and the
+        JavaScript driver does not retry it. Responses cause new requests, so the client gets time
+        to act on the earlier responses, and reads the later ones only after GOAWAY. It also queues
+        the requests that exceed the limit of concurrent streams, so that limit is raised.
+        """
+        if self._closed or self._goaway_sent:
+            return
+        if not self._holding:
+            self._requests_max *= _HOLD_REQUESTS_FACTOR
+            self._h2.update_settings({_SETTING.MAX_CONCURRENT_STREAMS: self._requests_max})
+            self._flush()
+            self._holding = True
+            self._loop.call_later(_HOLD_S, self._send_goaway)
+        if self._state.draining:  # the process is about to exit
+            self._send_goaway()
+
     def _send_goaway(self) -> None:
-        """Ask the client once to use a new connection. h2 would send no responses after this."""
-        if not self._goaway_sent and not self._transport.is_closing():
-            self._goaway_sent = True
-            self._transport.write(self._h2.data_to_send() + _GOAWAY)
+        """Send GOAWAY and the output that was held back. h2 would send nothing after its own."""
+        if self._holding and not self._transport.is_closing():
+            self._holding, self._goaway_sent = False, True
+            self._transport.write(_GOAWAY + self._h2.data_to_send())
 
     def _close(self, code: h2.errors.ErrorCodes = _ERROR.NO_ERROR) -> None:
         """Close the connection, sending GOAWAY if `code` is an error.
@@ -471,7 +496,7 @@ class Http2:
         """
         if self._closed:
             return
-        self._closed = True
+        self._closed, self._holding = True, False
         if code != _ERROR.NO_ERROR:
             self._h2.close_connection(code)
         self._flush()
@@ -503,8 +528,8 @@ class Http2:
         for stream_id, stream in list(self._streams.items()):
             if stream.upload is not None and stream.upload.began_s < late_s and not self._closed:
                 self._reset(stream_id, _ERROR.CANCEL)
-        if self._state.closing and not self._in_flight:
-            self._send_goaway()
+        if self._state.closing:
+            self._ask_to_reconnect()
         idle = now_s - self._idle_since_s > self._limits.idle_s or self._state.draining
         idle = idle or self._goaway_received
         if not self._streams and not self._in_flight and idle and not self._closed:

@@ -1,0 +1,98 @@
+"""Tests of how the server asks an HTTP/2 client to use a new connection."""
+
+import asyncio
+from typing import Any
+
+import h2.connection
+import hyperframe.frame
+import pytest
+
+from faunadb.api.limits import Limits
+from faunadb.api.responses import Response
+from faunadb.api.routes import Request, Respond
+from faunadb.api.transport import http2
+from faunadb.api.transport.server_state import ServerState
+
+PING = [(":method", "GET"), (":path", "/ping"), (":scheme", "http"), (":authority", "x")]
+LIMITS = Limits(requests_per_connection_max=2)
+
+
+class Connection:
+    """A server connection with its client. The object is also its transport and its routes."""
+
+    def __init__(self, limits: Limits = LIMITS) -> None:
+        fake: Any = self
+        self.now_s, self.output, self.closed = 0.0, b"", False
+        self.state = ServerState(fake, limits, lambda: self.now_s)
+        self.server = http2.Http2(self.state, fake)
+        self.client = h2.connection.H2Connection()
+        self.client.initiate_connection()
+
+    def handle(self, _: Request, respond: Respond) -> None:
+        respond(Response(200, b""))
+
+    def write(self, data: bytes) -> None:
+        self.output += data
+
+    def close(self) -> None:
+        self.closed = True
+
+    def is_closing(self) -> bool:
+        return self.closed
+
+    def request(self) -> None:
+        self.client.send_headers(self.client.get_next_available_stream_id(), PING, end_stream=True)
+        self.server.feed(self.client.data_to_send())
+
+    def frames(self) -> list[str]:
+        """Return the kinds of the responses and GOAWAY frames that the server has written."""
+        rest, kinds = memoryview(self.output), []
+        while rest:
+            frame, length = hyperframe.frame.Frame.parse_frame_header(rest[:9])
+            kinds.append(type(frame).__name__.removesuffix("Frame"))
+            rest = rest[9 + length :]
+        assert "Settings" == kinds[0]
+        return [kind for kind in kinds if kind in ("Headers", "GoAway")]
+
+
+@pytest.fixture(autouse=True)
+def short_hold(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http2, "_HOLD_S", 0.0)
+
+
+def test_responses_are_held_back_until_goaway_has_been_sent() -> None:
+    """Meanwhile the client may exceed the usual limit, so that it does not queue requests."""
+
+    async def main() -> None:
+        connection = Connection()
+        connection.state.closing = True
+        connection.request()
+        connection.client.receive_data(connection.output)
+        for _ in range(3):
+            connection.request()
+        assert [] == connection.frames()
+
+        await asyncio.sleep(0.01)
+        connection.request()
+        assert ["GoAway", *5 * ["Headers"]] == connection.frames()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("ending", ["drain", "client"])
+def test_held_responses_are_sent_before_the_connection_closes(ending: str) -> None:
+    async def main() -> None:
+        connection = Connection()
+        connection.state.closing = True
+        connection.request()
+
+        if ending == "drain":
+            connection.state.draining = True
+            connection.server.expire(connection.now_s)
+        else:
+            connection.server.feed(hyperframe.frame.GoAwayFrame().serialize())
+
+        assert connection.closed
+        assert "Headers" in connection.frames()
+
+    asyncio.run(main())
