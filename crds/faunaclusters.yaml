@@ -416,6 +416,17 @@ spec:
                         type: string
                         maxLength: 300
                         pattern: ^(\*|[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?)$
+                    maxConnectionAge:
+                      description: >-
+                        The time after which a client is asked to use a new connection, so that
+                        new members receive their share of the load: `1s` to `24h`. If omitted,
+                        there is no limit.
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
+                          message: maxConnectionAge must be between 1s and 24h
                     shutdownDelay:
                       description: >-
                         How long a terminating member keeps serving while it is removed from the

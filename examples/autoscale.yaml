@@ -1,5 +1,6 @@
 # Adds members while the read load is high. It requires metrics-server. Set maxVoters: 3 in the
 # FaunaCluster so that the new members are read replicas, because more voters slow down writes.
+# Also set server.maxConnectionAge: 5m, so that busy clients move to the new members.
 # A new member must copy all the data, so this autoscaler scales slowly.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

@@ -23,6 +23,7 @@ class Limits:
     anonymous_frames_max: int = 1000  # HTTP/2 frames before the first valid secret
     query_s: float = 600.0  # caps the timeout that a client requests for a query
     idle_s: float = 75.0  # a keep-alive connection without a request
+    connection_age_s: float | None = None  # a client is then asked to use a new connection
     request_s: float = 30.0  # time to receive an entire request; stops slowloris attacks
     upload_bytes_per_s_min: int = 4096  # at this rate, an authenticated body may take longer
     write_s: float = 30.0  # time for which a client may stop reading its response

@@ -285,6 +285,14 @@ def dev(
     help="Time after which an idle client connection is closed.",
 )
 @click.option(
+    "--max-connection-age",
+    "max_connection_age_s",
+    type=click.IntRange(min=1),
+    metavar="SECONDS",
+    help="Time after which a client is asked to use a new connection, so that a load balancer can "
+    "move it to a new member. By default there is no limit.",
+)
+@click.option(
     "--shutdown-delay",
     "shutdown_delay_s",
     type=click.IntRange(min=0),

@@ -15,7 +15,6 @@ requests, closes the WAL and writes the CLEAN marker. `PeerInbox` handles events
 
 import asyncio
 import signal
-from dataclasses import replace
 from importlib.metadata import version
 
 from faunadb.api.admin import AdminServer
@@ -73,13 +72,14 @@ class MemberServer:
         clients_max, self._internal_connections_max = claim_descriptors()
         if credentials.api_server is not None:
             clients_max = min(clients_max, encrypted_connections_max())
-        limits = Limits(connections_max=clients_max)
         tuning = settings.tuning
-        limits = replace(limits, idle_s=tuning.idle_timeout_s, query_s=tuning.query_timeout_s)
-        limits = replace(
-            limits,
+        limits = Limits(
+            connections_max=clients_max,
+            query_s=tuning.query_timeout_s,
+            idle_s=tuning.idle_timeout_s,
+            connection_age_s=tuning.max_connection_age_s,
             jwks_allowed=tuning.jwks_allowed,
-            unsent_bytes_max=unsent_bytes_max(limits.unsent_bytes_max),
+            unsent_bytes_max=unsent_bytes_max(Limits.unsent_bytes_max),
         )
         self._http_server = HttpServer(
             self._database,

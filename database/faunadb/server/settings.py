@@ -47,6 +47,7 @@ class Tuning:
 
     query_timeout_s: int = 600
     idle_timeout_s: int = 75
+    max_connection_age_s: int | None = None  # None: a client may keep its connection for ever
     shutdown_delay_s: int = 0
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
     query_cache_entries: int = 4096

@@ -136,6 +136,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     log_format: str = "text"
     query_timeout: str | None = None
     idle_timeout: str | None = None
+    max_connection_age: str | None = None
     shutdown_delay: str = "5s"
     shutdown_timeout: str = "15s"
     query_cache_entries: int | None = None

@@ -202,6 +202,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
     durations = {
         "--query-timeout": server.query_timeout,
         "--idle-timeout": server.idle_timeout,
+        "--max-connection-age": server.max_connection_age,
         "--shutdown-delay": server.shutdown_delay,
         "--shutdown-timeout": server.shutdown_timeout,
     }

@@ -95,7 +95,7 @@ class Http1:
         self._finished = False  # no further input is parsed
         self._eof_received = False  # close after the last response
         self._request_began_s: float | None = None
-        self._idle_since_s = state.now_s()
+        self._connected_s = self._idle_since_s = state.now_s()
         self._messages = 0
         self._stalled_since_s: float | None = None
         self._stream: StreamProducer | None = None  # the streaming response in progress
@@ -391,7 +391,8 @@ class Http1:
         self._responding = False
         if self._transport.is_closing():
             return
-        keep = keep_alive and not response.close and not self._state.closing
+        keep = keep_alive and not response.close
+        keep = keep and not self._state.wants_reconnect(self._connected_s)
         keep = keep and not (self._eof_received and not self._queue)
         head = _cached_head(response.status, response.headers)
         end = b"content-length: %d\r\n%s%s\r\n" % (

@@ -137,7 +137,7 @@ class Http2:
         self._requests_max = self._limits.requests_per_connection_max
         self._paused = False
         self._flush_scheduled = False
-        self._idle_since_s = self._progress_s = state.now_s()
+        self._connected_s = self._idle_since_s = self._progress_s = state.now_s()
         self._loop = asyncio.get_running_loop()
         self._h2.local_settings = h2.settings.Settings(
             client=False,
@@ -358,7 +358,7 @@ class Http2:
     def _respond(self, stream_id: int, response: Response, *, head_only: bool) -> None:
         if self._closed or stream_id not in self._streams:
             return
-        if self._state.closing:
+        if self._state.wants_reconnect(self._connected_s):
             self._ask_to_reconnect()
         headers = [
             (":status", str(response.status)),
@@ -528,7 +528,7 @@ class Http2:
         for stream_id, stream in list(self._streams.items()):
             if stream.upload is not None and stream.upload.began_s < late_s and not self._closed:
                 self._reset(stream_id, _ERROR.CANCEL)
-        if self._state.closing:
+        if self._state.wants_reconnect(self._connected_s):
             self._ask_to_reconnect()
         idle = now_s - self._idle_since_s > self._limits.idle_s or self._state.draining
         idle = idle or self._goaway_received

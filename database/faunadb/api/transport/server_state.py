@@ -65,6 +65,11 @@ class ServerState:
 
         self._routes.handle(request, done)
 
+    def wants_reconnect(self, connected_s: float) -> bool:
+        """Return whether a client that connected at `connected_s` should use a new connection."""
+        age_s = self.limits.connection_age_s
+        return self.closing or (age_s is not None and self.now_s() - connected_s > age_s)
+
     @property
     def unsent_bytes(self) -> int:
         """The response bytes that clients have not read yet."""

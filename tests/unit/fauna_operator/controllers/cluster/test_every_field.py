@@ -54,6 +54,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "idleTimeout"): "10m",
     ("server", "corsOrigins"): ["https://app.example"],
     ("server", "jwksAllow"): ["10.1.0.0/16"],
+    ("server", "maxConnectionAge"): "5m",
     ("server", "shutdownDelay"): "30s",
     ("server", "shutdownTimeout"): "1m",
     ("server", "snapshotLogSize"): "1Gi",

@@ -152,6 +152,7 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("log_format", "json"),
         ("query_timeout_s", 30),
         ("idle_timeout_s", 600),
+        ("max_connection_age_s", 300),
         ("shutdown_delay_s", 60),
         ("shutdown_timeout_s", 15),
         ("query_cache_entries", 16384),

@@ -96,3 +96,15 @@ def test_held_responses_are_sent_before_the_connection_closes(ending: str) -> No
         assert "Headers" in connection.frames()
 
     asyncio.run(main())
+
+
+def test_old_connection_receives_goaway() -> None:
+    async def main() -> None:
+        connection = Connection(Limits(connection_age_s=60))
+        for connection.now_s in (59, 61):
+            connection.request()
+            await asyncio.sleep(0.01)
+
+        assert ["Headers", "GoAway", "Headers"] == connection.frames()
+
+    asyncio.run(main())

@@ -416,6 +416,18 @@ def test_closing_server_accepts_connections_and_closes_each_after_a_response() -
         assert b"connection: close" in response
 
 
+def test_old_connection_is_closed_after_a_response() -> None:
+    with running_server(Limits(connection_age_s=60)) as server, connected(server) as client:
+        client.sendall(http1_query())
+        assert b"connection: close" not in client.recv(65536)
+
+        state = server.http_server.state
+        now_s = state.now_s
+        state.now_s = lambda: now_s() + 61
+        client.sendall(http1_query())
+        assert b"connection: close" in until_closed(client)
+
+
 def test_drain_completes_pending_requests_and_closes() -> None:
     """Idle connections are closed immediately."""
     with running_server() as server, contextlib.ExitStack() as stack:
