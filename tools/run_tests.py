@@ -82,7 +82,8 @@ SELECTIONS = {
         "backup", "recovery", "restore", "status", "examples", "registry"
     ),
     "extended-e2e-platform": _extended_e2e(
-        "chart", "container", "encryption", "make_run", "plugin", "rbac", "run", "tutorial"
+        *("autoscaling", "chart", "container", "encryption", "make_run", "platform"),
+        *("plugin", "rbac", "run", "tutorial"),
     ),
 }
 EXTENDED = [name for name in SELECTIONS if name.startswith("extended-")]

@@ -31,6 +31,8 @@ class Machines:
 
     nodes: Mapping[str, FaultyNode]
     control: Callable[[str, bool], None]  # starts (True) or stops a control-plane daemon by name
+    # Runs metrics-server during a block. None if the provider cannot.
+    metrics_server: Callable[[], contextlib.AbstractContextManager[None]] | None = None
 
 
 @dataclass(frozen=True)

@@ -1,9 +1,10 @@
 // Sends queries with the unmodified official JavaScript driver until a file exists.
-// Arguments: ENDPOINT SECRET QUERY STOP_FILE. Prints the number of successes and the errors.
+// Arguments: ENDPOINT SECRET QUERY STOP_FILE PAUSE_MS..., with one sender for each pause.
+// Prints the number of successes and the errors.
 const fs = require("node:fs");
 const { Client, fql } = require("fauna");
 
-const [endpoint, secret, text, stopFile] = process.argv.slice(2);
+const [endpoint, secret, text, stopFile, ...pauses] = process.argv.slice(2);
 const client = new Client({ endpoint: new URL(endpoint), secret, query_timeout_ms: 30000 });
 const result = { succeeded: 0, errors: [] };
 
@@ -20,7 +21,7 @@ async function send(pauseMs) {
 }
 
 let finished = false;
-Promise.all([0, 0, 5, 50].map(send)).then(() => {
+Promise.all(pauses.map(Number).map(send)).then(() => {
   finished = true;
   client.close();
 });

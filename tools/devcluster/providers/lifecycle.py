@@ -71,7 +71,7 @@ def started_here(folder: Path, nodes: int) -> Cluster:
         storage_class=CLASS,
         capped_storage_class=CAPPED_CLASS,
         node_address=str(running.layout.address(running.layout.node_names[0])),
-        machines=Machines(by_name, control_daemon),
+        machines=Machines(by_name, control_daemon, running.control.metrics_server),
         logs=running.layout.folder,
     )
 

@@ -2,10 +2,11 @@
 
 They use their standard ports, because they have their own network namespace. etcd does not fsync.
 The API server writes an audit log for service accounts, from which tests determine the permissions
-that the operator used.
+that the operator used. metrics-server runs only while a test needs it.
 """
 
-import json
+import contextlib
+from collections.abc import Iterator
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
@@ -15,14 +16,21 @@ from devcluster.commands import wait_for
 from devcluster.providers.local.layout import API_PORT
 from devcluster.providers.local.machine import Machine
 from devcluster.providers.local.pki import FRONT_PROXY
+from devcluster.tool_versions import METRICS_SERVER
+from devcluster.tools import ensure
 
 ETCD = "http://127.0.0.1:2379"
 START_SECONDS_MAX = 180.0
+KUBECONFIG_USES = ("", "authentication-", "authorization-")  # metrics-server's option prefixes
+METRICS_PORT = 4443
+METRICS_API = "/apis/apiregistration.k8s.io/v1/apiservices/v1beta1.metrics.k8s.io"
+METRICS_SERVICE = "/api/v1/namespaces/kube-system/services/metrics-server"
+CUSTOM_DOMAIN = "k8s.example"  # a second cluster domain, for pods that set their own search path
 COREFILE = """\
-cluster.local:53 {
+cluster.local:53 CUSTOM_DOMAIN:53 {
   bind ADDRESS
   errors
-  kubernetes cluster.local in-addr.arpa {
+  kubernetes cluster.local CUSTOM_DOMAIN in-addr.arpa {
     kubeconfig KUBECONFIG
     ttl 1
   }
@@ -117,6 +125,7 @@ class ControlPlane:
         address = str(self.machine.layout.address(self.machine.name))
         admin = self.machine.layout.folder / "pki/admin.conf"
         corefile = COREFILE.replace("ADDRESS", address).replace("KUBECONFIG", str(admin))
+        corefile = corefile.replace("CUSTOM_DOMAIN", CUSTOM_DOMAIN)
         (self.machine.folder / "Corefile").write_text(corefile)
         (self.machine.folder / "audit-policy.yaml").write_text(AUDIT_POLICY)
         for name in names or self.daemons:
@@ -125,10 +134,60 @@ class ControlPlane:
             if name == "apiserver":
                 wait_for("the API server", self.answers, seconds_max=START_SECONDS_MAX)
 
+    @property
+    def api(self) -> Api:
+        return Api.from_file(self.machine.layout.folder / "pki/admin.conf")
+
+    @contextlib.contextmanager
+    def metrics_server(self) -> Iterator[None]:
+        """Run metrics-server beside the API server during the block. Build it if necessary."""
+        pki = self.machine.layout.folder / "pki"
+        self.machine.stop(METRICS_SERVER.name)  # an interrupted test may have left it running
+        self.machine.start(
+            METRICS_SERVER.name,
+            ensure(METRICS_SERVER),
+            *(f"--{use}kubeconfig={pki}/admin.conf" for use in KUBECONFIG_USES),
+            *("--bind-address=127.0.0.1", f"--secure-port={METRICS_PORT}"),
+            f"--tls-cert-file={pki}/apiserver.crt",
+            f"--tls-private-key-file={pki}/apiserver.key",
+            "--kubelet-preferred-address-types=InternalIP",
+            "--metric-resolution=10s",  # the minimum
+        )
+        try:
+            self._register_metrics_api()
+            yield
+        finally:
+            # An API that is registered but unavailable blocks the deletion of every namespace.
+            for path in (METRICS_API, METRICS_SERVICE):
+                with contextlib.suppress(Refused):
+                    self.api.delete(path)
+            self.machine.stop(METRICS_SERVER.name)
+
+    def _register_metrics_api(self) -> None:
+        service = {"type": "ExternalName", "externalName": "localhost"}
+        registration = {
+            "group": "metrics.k8s.io",
+            "version": "v1beta1",
+            "service": {"namespace": "kube-system", "name": "metrics-server", "port": METRICS_PORT},
+            "insecureSkipTLSVerify": True,
+            "groupPriorityMinimum": 100,
+            "versionPriority": 100,
+        }
+        for path, version, kind, spec in (
+            (METRICS_SERVICE, "v1", "Service", service),
+            (METRICS_API, "apiregistration.k8s.io/v1", "APIService", registration),
+        ):
+            self.api.apply(path, {"apiVersion": version, "kind": kind, "spec": spec}, "devcluster")
+
+        def available() -> bool:
+            conditions = self.api.get(METRICS_API)["status"].get("conditions", ())
+            return ("Available", "True") in [(each["type"], each["status"]) for each in conditions]
+
+        wait_for("the metrics API", available, seconds_max=START_SECONDS_MAX, every=0.5)
+
     def answers(self) -> bool:
         """Return whether the API server is ready."""
-        pki = self.machine.layout.folder / "pki"
         try:
-            return Api.of(json.loads((pki / "admin.conf").read_text())).text("/readyz") == "ok"
+            return self.api.text("/readyz") == "ok"
         except (OSError, HTTPException, Refused):
             return False

@@ -1,0 +1,102 @@
+"""The example HorizontalPodAutoscaler, driven by a real metrics-server."""
+
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+import yaml
+
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
+from fauna_client import Client
+from support.e2e.markers import local_provider_only
+from support.e2e.services import Service, requests_received
+from support.e2e.topology import TIMEOUT_S, Topology, pod_uids
+from support.process.driver_load import driver_load
+
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
+
+SPEC: Json = {
+    "maxVoters": 3,
+    "resources": {"requests": {"cpu": "60m", "memory": "256Mi"}},
+    "server": {"maxConnectionAge": "5s"},
+    "services": {"read": {"type": "NodePort"}},
+}
+LIGHT_READ = 'Item.byId("1")!.price'
+HEAVY_READ = 'Set.sequence(0, 20000).fold(Item.byId("1")!.price, (sum, n) => sum + n)'
+VOTERS = frozenset({"orders-1", "orders-2", "orders-3"})
+READ_REPLICAS = frozenset({"orders-4", "orders-5"})
+
+
+@pytest.fixture
+def metrics_server(kubernetes: Cluster) -> Iterator[None]:
+    assert kubernetes.machines is not None
+    assert kubernetes.machines.metrics_server is not None
+    with kubernetes.machines.metrics_server():
+        yield
+
+
+def autoscaler(namespace: str) -> Json:
+    """Return the example with windows of seconds, and with no more members than there are nodes."""
+    example: Json = yaml.safe_load((REPOSITORY / "examples/autoscale.yaml").read_text())
+    example["metadata"]["namespace"] = namespace
+    example["spec"]["maxReplicas"] = len(VOTERS | READ_REPLICAS)
+    behavior = example["spec"]["behavior"]
+    behavior["scaleDown"]["stabilizationWindowSeconds"] = 10
+    for direction in behavior.values():
+        direction["policies"][0]["periodSeconds"] = 10
+    return example
+
+
+@pytest.mark.usefixtures("metrics_server")
+def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Database) -> None:
+    """A light load runs throughout. Both loads keep their connections open, as drivers do."""
+    cluster, topology, service = installed.cluster, Topology(installed), Service(installed, "-read")
+    installed.create(deploy.manifest(cluster, **SPEC))
+    topology.await_stable(3)
+    url, secret, pods, began = service.url(), installed.secret(), pod_uids(topology), time.time()
+    with Client(endpoints=[url], secret=secret) as client:
+        client.query('Collection.create({ name: "Item" })')
+        client.query('Item.create({ id: "1", price: 7 })')
+
+    def utilization() -> int | None:
+        path = f"/apis/autoscaling/v2/namespaces/{installed.namespace}/horizontalpodautoscalers"
+        metrics = cluster.api.get(f"{path}/orders")["status"].get("currentMetrics") or [{}]
+        percent: int | None = (
+            metrics[0].get("resource", {}).get("current", {}).get("averageUtilization")
+        )
+        return percent
+
+    def await_step(what: str, reached: Callable[[], bool]) -> None:
+        def check() -> bool:
+            assert VOTERS == topology.voters().keys()
+            return reached()
+
+        try:
+            wait_for(what, check, seconds_max=TIMEOUT_S, every=1)
+        finally:
+            print(f"{time.time() - began:3.0f} s: {what}, CPU utilization {utilization()}%")
+
+    def has_members(count: int) -> bool:
+        return count == installed.resource()["spec"]["replicas"] == len(installed.pods())
+
+    def replicas_serve_reads() -> bool:
+        return all(requests_received(installed, pod) > 20 for pod in READ_REPLICAS)
+
+    with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,)) as light:
+        cluster.apply(autoscaler(installed.namespace))
+        await_step("a light load", lambda: 0 < (utilization() or 0) < 70 and has_members(3))
+        with driver_load(url, secret, HEAVY_READ, pauses_ms=(100,)) as heavy:
+            await_step("two read replicas", lambda: READ_REPLICAS == service.pods())
+            await_step("reads on both", replicas_serve_reads)
+        await_step("three members", lambda: has_members(3) and VOTERS == service.pods())
+        topology.await_stable(3)
+
+    print(light, heavy)
+    for result in (*light.values(), *heavy.values()):
+        assert ([], True) == (result.errors, result.succeeded > 0)
+    assert pods == pod_uids(topology)

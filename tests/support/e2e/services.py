@@ -1,0 +1,55 @@
+"""Access to a FaunaCluster through the Services that the operator creates."""
+
+from dataclasses import dataclass
+from functools import partial
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from devcluster.api import Json
+from devcluster.commands import wait_for
+from devcluster.deploy import REACHED_SECONDS_MAX, Database, responds
+
+
+@dataclass(frozen=True)
+class Service:
+    """The Service of a database whose name ends in `suffix`, such as "" or "-read"."""
+
+    database: Database
+    suffix: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.database.name}{self.suffix}"
+
+    @property
+    def path(self) -> str:
+        return f"/api/v1/namespaces/{self.database.namespace}/services/{self.name}"
+
+    def resource(self) -> Json:
+        return self.database.cluster.api.get(self.path)
+
+    def url(self) -> str:
+        """Wait until the Service's node port responds, and return its URL."""
+        cluster = self.database.cluster
+        node_port = self.resource()["spec"]["ports"][0]["nodePort"]
+        host, port = cluster.reachable_address(cluster.node_address, node_port)
+        wait_for(self.name, partial(responds, host, port), seconds_max=REACHED_SECONDS_MAX)
+        return f"http://{host}:{port}"
+
+    def pods(self) -> set[str]:
+        """Return the names of the pods that receive new connections."""
+        path = f"/apis/discovery.k8s.io/v1/namespaces/{self.database.namespace}/endpointslices"
+        selector = f"labelSelector=kubernetes.io/service-name={self.name}"
+        return {
+            endpoint["targetRef"]["name"]
+            for each in self.database.cluster.api.items(f"{path}?{selector}")
+            for endpoint in each["endpoints"] or ()
+            if endpoint["conditions"]["ready"]
+        }
+
+
+def requests_received(database: Database, pod: str) -> float:
+    """Return the number of client requests that a member has received since it started."""
+    path = f"/api/v1/namespaces/{database.namespace}/pods/https:{pod}:8444/proxy/metrics"
+    families = text_string_to_metric_families(database.cluster.api.text(path))
+    return next(each.samples[0].value for each in families if each.name == "faunadb_requests")
