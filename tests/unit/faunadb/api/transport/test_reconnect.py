@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import h2.connection
 import hyperframe.frame
@@ -22,9 +23,10 @@ class Connection:
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         fake: Any = self
+        self.gate = Mock(pending=0)  # accepts every secret
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.state = ServerState(fake, limits, lambda: self.now_s)
-        self.server = http2.Http2(self.state, fake)
+        self.server = http2.Http2(self.state, fake, Mock(request_bytes=0))
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()
 
