@@ -65,7 +65,7 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
 
     def utilization() -> int | None:
         path = f"/apis/autoscaling/v2/namespaces/{installed.namespace}/horizontalpodautoscalers"
-        metrics = cluster.api.get(f"{path}/orders")["status"].get("currentMetrics") or [{}]
+        metrics = cluster.api.get(f"{path}/orders").get("status", {}).get("currentMetrics") or [{}]
         percent: int | None = (
             metrics[0].get("resource", {}).get("current", {}).get("averageUtilization")
         )

@@ -484,8 +484,9 @@ class Http2:
             self._send_goaway()
 
     def _send_goaway(self) -> None:
-        """Send GOAWAY and the output that was held back. h2 would send nothing after its own."""
-        if self._holding and not self._transport.is_closing():
+        """Send GOAWAY once, ahead of any held output. h2 would send nothing after its own."""
+        if not self._goaway_sent and not self._transport.is_closing():
+            self._flush()
             self._holding, self._goaway_sent = False, True
             self._transport.write(_GOAWAY + self._h2.data_to_send())
 

@@ -177,10 +177,12 @@ class ControlPlane:
             (METRICS_SERVICE, "v1", "Service", service),
             (METRICS_API, "apiregistration.k8s.io/v1", "APIService", registration),
         ):
-            self.api.apply(path, {"apiVersion": version, "kind": kind, "spec": spec}, "devcluster")
+            metadata = {"name": path.rpartition("/")[2]}
+            manifest = {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
+            self.api.apply(path, manifest, "devcluster")
 
         def available() -> bool:
-            conditions = self.api.get(METRICS_API)["status"].get("conditions", ())
+            conditions = self.api.get(METRICS_API).get("status", {}).get("conditions", ())
             return ("Available", "True") in [(each["type"], each["status"]) for each in conditions]
 
         wait_for("the metrics API", available, seconds_max=START_SECONDS_MAX, every=0.5)

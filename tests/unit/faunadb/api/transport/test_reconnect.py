@@ -76,6 +76,7 @@ def test_responses_are_held_back_until_goaway_has_been_sent() -> None:
 
         await asyncio.sleep(0.01)
         connection.request()
+        await asyncio.sleep(0)
         assert ["GoAway", *5 * ["Headers"]] == connection.frames()
 
     asyncio.run(main())
