@@ -152,6 +152,7 @@ class ControlPlane:
             f"--tls-private-key-file={pki}/apiserver.key",
             "--kubelet-preferred-address-types=InternalIP",
             "--metric-resolution=10s",  # the minimum
+            "--kubelet-request-timeout=9s",  # must be shorter than the resolution
         )
         try:
             self._register_metrics_api()
