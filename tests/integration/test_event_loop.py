@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from support.process.cluster import ROOT, Cluster, MemberProcess, cluster
+from support.process.cluster import ROOT, SECRET, Cluster, MemberProcess, cluster
 from support.process.memory_limit import memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
@@ -201,6 +201,7 @@ def test_guide_updates_and_deletes_a_million_documents(tmp_path: Path) -> None:
             **os.environ,
             "COUNT": "1000000",
             "FAUNA_ENDPOINT": members[1].address.endpoint,
+            "FAUNA_SECRET": SECRET,
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         }
         completed = subprocess.run(
