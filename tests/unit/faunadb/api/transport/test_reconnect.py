@@ -19,13 +19,13 @@ LIMITS = Limits(requests_per_connection_max=2)
 
 
 class Connection:
-    """A server connection with its client. The object is also its transport and its routes."""
+    """A server connection with its client. The object is also its transport."""
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         fake: Any = self
-        self.gate = Mock(pending=0)  # accepts every secret
+        routes = Mock(handle=self.handle, gate=Mock(pending=0), tenant=lambda *_: ())
         self.now_s, self.output, self.closed = 0.0, b"", False
-        self.state = ServerState(fake, limits, lambda: self.now_s)
+        self.state = ServerState(routes, limits, lambda: self.now_s)
         self.server = http2.Http2(self.state, fake, Mock(request_bytes=0))
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()
