@@ -22,12 +22,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended, local_provider_only]
 
 SPEC: Json = {
     "maxVoters": 3,
-    "resources": {"requests": {"cpu": "60m", "memory": "256Mi"}},
+    # On an overloaded host an idle member uses up to 75m. Scaling down needs less than 52%.
+    "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
     "server": {"maxConnectionAge": "5s"},
     "services": {"read": {"type": "NodePort"}},
 }
 LIGHT_READ = 'Item.byId("1")!.price'
-HEAVY_READ = 'Set.sequence(0, 20000).fold(Item.byId("1")!.price, (sum, n) => sum + n)'
+HEAVY_READ = 'Set.sequence(0, 100000).fold(Item.byId("1")!.price, (sum, n) => sum + n)'
 VOTERS = frozenset({"orders-1", "orders-2", "orders-3"})
 READ_REPLICAS = frozenset({"orders-4", "orders-5"})
 
@@ -89,7 +90,7 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
 
     with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,)) as light:
         cluster.apply(autoscaler(installed.namespace))
-        await_step("a light load", lambda: 0 < (utilization() or 0) < 70 and has_members(3))
+        await_step("a light load", lambda: 0 < (utilization() or 0) < 50 and has_members(3))
         with driver_load(url, secret, HEAVY_READ, pauses_ms=(100,)) as heavy:
             await_step("two read replicas", lambda: READ_REPLICAS == service.pods())
             await_step("reads on both", replicas_serve_reads)
