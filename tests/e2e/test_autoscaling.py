@@ -1,5 +1,6 @@
 """The example HorizontalPodAutoscaler, driven by a real metrics-server."""
 
+import re
 import time
 from collections.abc import Callable, Iterator
 
@@ -73,12 +74,8 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
         return percent
 
     def await_step(what: str, reached: Callable[[], bool]) -> None:
-        def check() -> bool:
-            assert VOTERS == topology.voters().keys()
-            return reached()
-
         try:
-            wait_for(what, check, seconds_max=TIMEOUT_S, every=1)
+            wait_for(what, reached, seconds_max=TIMEOUT_S, every=1)
         finally:
             print(f"{time.time() - began:3.0f} s: {what}, CPU utilization {utilization()}%")
 
@@ -101,3 +98,8 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
     for result in (*light.values(), *heavy.values()):
         assert ([], True) == (result.errors, result.succeeded > 0)
     assert pods == pod_uids(topology)
+    # The log has every configuration. The status has none while the leader is slow to respond.
+    log = cluster.kubectl("logs", "-n", installed.namespace, "orders-1")
+    voters = re.findall(r" voters=(\[.*?\])", log)
+    assert {"[1, 2, 3]"} == set(voters[voters.index("[1, 2, 3]") :])
+    assert "learners=[4, 5]" in log
