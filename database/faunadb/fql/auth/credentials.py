@@ -6,28 +6,24 @@ A secret is the URL-safe Base64 encoding of these bytes:
     key of a child database    126 112, key ID (8), database number (8), 20 random bytes
     token                      126 113, token ID (8), database number (8), 20 random bytes
 
-The random part has 160 bits, so a single SHA-256 is enough to protect it. Passwords are hashed with
-scrypt.
+The random part has 160 bits, so a single SHA-256 is enough to protect it. Passwords are hashed in
+`passwords.py`.
 
 Note: this module generates no randomness and is unrelated to Python's `secrets` module. Callers
-supply the random bytes and salts.
+supply the random bytes.
 """
 
 import base64
 import binascii
 import hashlib
-import hmac
 from typing import Literal
 
 import msgspec
 
 from faunadb.model.schema import ROOT
-from faunadb.model.values import replace_surrogates
 
 _KEY_PREFIX, _TOKEN_PREFIX = bytes((126, 112)), bytes((126, 113))
 RANDOM_BYTES = 20
-SALT_BYTES = 16
-_SCRYPT_N, _SCRYPT_R, _SCRYPT_P = 4096, 8, 1  # about 10 ms and 4 MiB
 
 
 class SecretClaim(msgspec.Struct, frozen=True, array_like=True):
@@ -87,17 +83,3 @@ def decode_secret(text: str) -> SecretClaim | None:
 def secret_hash(random: bytes) -> bytes:
     """Return the hash that is stored for the random part of a secret."""
     return hashlib.sha256(random).digest()
-
-
-def password_hash(password: str, salt: bytes) -> bytes:
-    """Return the salt followed by the scrypt hash of the password. Takes about 10 ms."""
-    assert len(salt) == SALT_BYTES
-    raw = replace_surrogates(password).encode()
-    return salt + hashlib.scrypt(raw, salt=salt, n=_SCRYPT_N, r=_SCRYPT_R, p=_SCRYPT_P, dklen=32)
-
-
-def password_matches(password: str, stored: object) -> bool:
-    """Return whether `password` matches a stored `password_hash`, comparing in constant time."""
-    if not isinstance(stored, bytes) or len(stored) <= SALT_BYTES:
-        return False
-    return hmac.compare_digest(password_hash(password, stored[:SALT_BYTES]), stored)

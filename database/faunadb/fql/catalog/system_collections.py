@@ -15,12 +15,11 @@ from zlib import crc32
 from faunadb.fql.auth.access_providers import audience, global_id
 from faunadb.fql.auth.credentials import (
     RANDOM_BYTES,
-    SALT_BYTES,
     key_secret,
-    password_hash,
     secret_hash,
     token_secret,
 )
+from faunadb.fql.auth.passwords import SALT_BYTES, is_current, password_hash
 from faunadb.fql.catalog.protection import collection_deletion_failure
 from faunadb.fql.catalog.validate import (
     ACTIONS,
@@ -64,7 +63,7 @@ from faunadb.model.values import Ref, Time
 Fields = dict[str, Any]
 COLLECTION_IDS = range(1024, 32_768)
 DEFINITION_CHARS_ON_LOOP_MAX = 4096  # Validation parses the code in a definition several times.
-PASSWORD_STEPS = 50_000  # scrypt takes 10 ms, so it must exceed the event loop's budget.
+PASSWORD_STEPS = 50_000  # Hashing is slow, so this must exceed the event loop's budget.
 _ONE_OR_MANY = "{0} | Array<{0}> | Null"
 _ACTION = "Boolean | String | Query | Null"
 _PRIVILEGE = (
@@ -284,6 +283,19 @@ def hash_password(rt: Runtime, stored: Fields) -> Fields:
         return stored
     rt.charge(PASSWORD_STEPS)
     return {**stored, "password_hash": password_hash(password, random_bytes(rt, SALT_BYTES))}
+
+
+def upgrade_password_hash(rt: Runtime, credential: Document, password: str) -> None:
+    """Replace an outdated hash of a verified password, regardless of the caller's privileges.
+
+    Does nothing if `credential` is a past version and the password has been changed since.
+    """
+    verified = credential.data["password_hash"]
+    current = None if is_current(verified) else rt.view.get(credential.coll, credential.id)
+    if current is not None and current.data.get("password_hash") == verified:
+        stored = hash_password(rt, {**current.data, "password": password})
+        rt.view.catalog.put_definition(current.coll, current.id, stored)
+        rt.epoch += 1
 
 
 def describe_definition(rt: Runtime, doc: Doc) -> str:

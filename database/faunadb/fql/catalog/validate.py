@@ -240,6 +240,8 @@ def check_key(rt: Runtime, data: Fields, old: Document | None) -> list[Constrain
 
 
 def check_secret_owner(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
+    if data.get("password") == "":
+        return [((("password",),), "The password must not be empty.")]
     owner = data["document"]
     if isinstance(owner, Ref) and owner.coll >= USER_COLLECTION_MIN:
         return []

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.auth.credentials import password_matches
+from faunadb.fql.auth.passwords import password_matches
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.executor.index_lookup import all_documents
@@ -219,9 +219,12 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
     """Check the password and create a token for the credential's document, expiring at `ttl`."""
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
-    owner = read_existing(rt, this, "login").data["document"]
+    credential = read_existing(rt, this, "login")
+    owner = credential.data["document"]
     assert isinstance(owner, Ref)
-    return system_collections.create_token(rt, owner, ttl)
+    created = system_collections.create_token(rt, owner, ttl)
+    system_collections.upgrade_password_hash(rt, credential, secret)
+    return created
 
 
 @method("Query", "identity", "() => { *: Any } | Null")
