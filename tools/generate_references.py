@@ -181,7 +181,11 @@ def metrics() -> Iterator[str]:
     member = MagicMock()  # only the names and help texts are used, not the values
     member.durations = member.wal.syncs = member.node.delays = Histogram()
     yield "## Member metrics"
-    yield _metric_table(render_metrics(member, member, member), {})
+    member_labels: dict[str, tuple[str, ...]] = {
+        "faunadb_authentication_failures": ("kind",),
+        "faunadb_database_storage_bytes": ("database",),
+    }
+    yield _metric_table(render_metrics(member, member, member), member_labels)
     operator = Metrics()
     labels = {each.name: getattr(each, "_labelnames", ()) for each in operator.collect()}
     yield "## Operator metrics"

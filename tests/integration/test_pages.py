@@ -137,7 +137,7 @@ def test_access_control_guide(tmp_path: Path) -> None:
     output = run_page("how-to/access-control.md", tmp_path).splitlines()
 
     responses = [json.loads(line) for line in output if line[:1] == "{"]
-    assert ["permission_denied", "permission_denied", "invalid_secret", "unauthorized",
+    assert ["permission_denied", "permission_denied", "abort", "abort", "unauthorized",
             "permission_denied", "unauthorized"] == [
         response["error"]["code"] for response in responses if "error" in response
     ]  # fmt: skip

@@ -44,6 +44,13 @@ class Secret(msgspec.Struct, frozen=True):
     role: str | None = None  # admin | server | server-readonly | client | @role/Name | @doc/C/1
 
 
+Audit = Callable[[str, dict[str, object]], None]  # writes an action and its fields to the audit log
+
+
+def no_audit(_action: str, _fields: dict[str, object]) -> None:
+    """Discard an audit entry."""
+
+
 class Database(Protocol):
     """The operations of a member that the client API needs."""
 

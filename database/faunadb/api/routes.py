@@ -13,6 +13,7 @@ from urllib.parse import parse_qs
 
 import msgspec
 
+from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
 from faunadb.api.auth.jwt import KeyProvider
@@ -21,7 +22,7 @@ from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.limits import Limits
-from faunadb.api.ports import Database, PingScope
+from faunadb.api.ports import Audit, Database, PingScope, no_audit
 from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
 from faunadb.api.schema import (
@@ -65,6 +66,7 @@ class Request(msgspec.Struct):
     caller: Caller | FaunaError | None = None  # the result of `Gate`; None until it is known
     on_authenticated: Callable[[], None] | None = None  # called if `Routes` accepts the secret
     cancel: Cancel | None = None  # stops the request's query, once it has been submitted
+    source: str = ""  # the IP address of the connection's peer
 
 
 Respond = Callable[[Response | StreamingResponse], None]
@@ -82,7 +84,9 @@ class Routes:
         query_s: float = Limits.query_s,
         *,
         browsers: BrowserPolicy | None = None,
+        audit: Audit = no_audit,
     ) -> None:
+        self.failures = FailedAuthentications(audit)
         self._timeout_ms_max = round(query_s * 1000)
         self._database = database
         self._browsers = browsers or BrowserPolicy()
@@ -182,7 +186,15 @@ class Routes:
         except FaunaError as error:
             respond(feed_response(error))
             return
-        request.cancel = self._database.submit(query, lambda o: respond(feed_response(o)))
+        source = request.source
+
+        def reply(outcome: Outcome) -> None:
+            if isinstance(outcome, QueryResponse) and outcome.password_checks:
+                self.failures.throttle(outcome, source, lambda o: respond(feed_response(o)))
+            else:
+                respond(feed_response(outcome))
+
+        request.cancel = self._database.submit(query, reply)
 
     def _stream(self, request: Request, respond: Respond) -> None:
         try:
@@ -203,11 +215,16 @@ class Routes:
         except FaunaError as error:
             respond(error_response(error))
             return
-        form, tags, began_s = options.format, options.tags, monotonic()
+        form, tags, began_s, source = options.format, options.tags, monotonic(), request.source
 
         def reply(outcome: Outcome) -> None:
             took_ms = ceil((monotonic() - began_s) * 1000)
-            respond(query_response(outcome, form, tags, took_ms))
+            if isinstance(outcome, QueryResponse) and outcome.password_checks:
+                self.failures.throttle(
+                    outcome, source, lambda o: respond(query_response(o, form, tags, took_ms))
+                )
+            else:
+                respond(query_response(outcome, form, tags, took_ms))
 
         if options.timeout_ms < TIMEOUT_MS_MIN:
             reply(DeadlineExceeded("The query was not started."))

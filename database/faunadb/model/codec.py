@@ -97,6 +97,14 @@ def decode_fields(data: bytes | memoryview) -> Fields:
 # ---------------------------------------------------------------- payloads of DATA entries
 
 
+class PasswordCheck(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The result of comparing a password with a credential. `database` is a path like "/a/b"."""
+
+    database: str
+    credential: int
+    matched: bool
+
+
 class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The response to a query, as fragments of the HTTP response body.
 
@@ -104,6 +112,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `txn_ts` and `schema_version` are in microseconds.
     - `stats` is a JSON object.
     - `static_type` is the type of the query, or "" if it was not type checked.
+    - `password_checks` are for throttling. They are neither stored nor sent to the client.
     """
 
     http_status: int
@@ -113,6 +122,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     schema_version: int
     stats: bytes = b"{}"
     static_type: str = ""
+    password_checks: tuple[PasswordCheck, ...] = ()
 
 
 class RequestId(msgspec.Struct, frozen=True, array_like=True, order=True):

@@ -7,7 +7,7 @@ function bodies, defaults and signatures, stays text. Only the `fql` package com
 Note: the names and aliases of collections and functions share one namespace.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import IntEnum, StrEnum
 
 import msgspec
@@ -217,3 +217,8 @@ class Bound(msgspec.Struct, frozen=True):
     values: tuple[Value, ...] = ()
     id: int | None = None
     exclusive: bool = False
+
+
+def database_path(ancestors: Sequence[Document]) -> str:
+    """Return "/" for the root database, or a path like "/a/b" for definitions from the top down."""
+    return "/" + "/".join(str(database.data["name"]) for database in ancestors)

@@ -23,6 +23,7 @@ from faunadb.raft.messages import Message
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.exit_codes import USAGE, fail
+from faunadb.server.log import Logger
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import Address, MemberSettings, Tuning
 
@@ -93,7 +94,8 @@ async def run_dev(settings: MemberSettings, origins: Iterable[str], hosts: Itera
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None
     )
     database = MemberDatabase("http", settings.client_listen.port)
-    http_server = HttpServer(database, Authenticator(settings.root_secret), limits, browsers)
+    audit = Logger(settings.log_format, settings.name).audit
+    http_server = HttpServer(database, Authenticator(settings.root_secret), limits, browsers, audit)
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

@@ -41,8 +41,16 @@ class Logger:
 
     def event(self, event: str, *, level: Level = "info", **fields: object) -> None:
         """Write one line for `event`, a stable snake_case name that operators can search for."""
-        if level not in self._levels:
-            return
+        if level in self._levels:
+            self._write(event, level, fields)
+
+    def audit(self, action: str, fields: dict[str, object]) -> None:
+        """Write an entry of the audit log (`docs/how-to/audit.md`), whatever `level_min` is."""
+        if not self._json:  # Clients choose some of the values, which must not forge a line.
+            fields = {key: json.dumps(value) for key, value in fields.items()}
+        self._write("audit", "info", {"action": action, **fields})
+
+    def _write(self, event: str, level: Level, fields: dict[str, object]) -> None:
         now = time.time()
         if self._json:
             record = {"time": round(now, 3), "level": level, "logger": self._name, "event": event}

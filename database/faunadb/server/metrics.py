@@ -54,6 +54,14 @@ class _Collector:
             "Client connections without a valid secret that were closed to free memory.",
             value=float(http_state.input.dropped_total),
         )
+        failures = CounterMetricFamily(
+            "faunadb_authentication_failures",
+            "Invalid secrets and wrong passwords in the requests that this member received.",
+            labels=["kind"],
+        )
+        for kind, count in http_state.failures.totals.items():
+            failures.add_metric([kind], float(count))
+        yield failures
         yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
             "requests_in_flight",

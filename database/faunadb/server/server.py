@@ -86,6 +86,7 @@ class MemberServer:
             Authenticator(settings.root_secret),
             limits,
             BrowserPolicy(settings.cors_origins),
+            self._log.audit,
         )
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)

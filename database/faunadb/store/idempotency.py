@@ -54,6 +54,8 @@ def response_to_store(
 
     A response to a write of a key or token is never stored, because it may reveal the secret.
     """
+    if response.password_checks:
+        response = msgspec.structs.replace(response, password_checks=())
     size = len(response.data) + 4 * len(response.summary) + len(response.stats)  # An upper bound.
     if size + _RESPONSE_OVERHEAD_BYTES <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
         return response, b""

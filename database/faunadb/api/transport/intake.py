@@ -143,6 +143,7 @@ class Intake:
         self._budgets, self._transport = budgets, transport
         self._on_authenticated = on_authenticated
         self.parser: Parser | None = None
+        self.source = ""  # the IP address of the peer
         self.is_authenticated = False
         self.tenant: TenantPath = ()
         self._unsent_bytes = 0

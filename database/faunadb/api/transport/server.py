@@ -15,7 +15,7 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.limits import Limits
-from faunadb.api.ports import Database
+from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.routes import Routes
 from faunadb.api.streams import Streams
 from faunadb.api.transport.http1 import Http1
@@ -41,6 +41,7 @@ class HttpServer:
         authenticator: Authenticator,
         limits: Limits | None = None,
         browsers: BrowserPolicy | None = None,
+        audit: Audit = no_audit,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         limits = limits or Limits()
@@ -52,6 +53,7 @@ class HttpServer:
             self._keys,
             limits.query_s,
             browsers=browsers,
+            audit=audit,
         )
         self.state = ServerState(routes, limits, self._loop.time)
         self._connections: set[_Connection] = set()
@@ -97,6 +99,7 @@ class HttpServer:
 
     async def close(self) -> None:
         """Abort all connections immediately."""
+        self.state.failures.report()
         if self._sweeper is not None:
             self._sweeper.cancel()
         if self._server is not None:
@@ -114,6 +117,7 @@ class HttpServer:
     def _sweep_once(self) -> None:
         now_s = self._loop.time()
         self.state.streams.sweep(now_s)
+        self.state.failures.report_if_due()
         for connection in list(self._connections):
             connection.expire(now_s)
 
@@ -136,6 +140,7 @@ class _Connection(asyncio.Protocol):
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         self._transport = transport = cast("asyncio.Transport", transport)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
+        self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
         if self._state.draining:
             transport.abort()
             return

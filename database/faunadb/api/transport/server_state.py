@@ -24,7 +24,7 @@ class ServerState:
 
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
         self.limits, self.now_s = limits, now_s
-        self._routes, self.gate = routes, routes.gate
+        self._routes, self.gate, self.failures = routes, routes.gate, routes.failures
         self.input = InputBudgets(
             limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
         )
@@ -52,14 +52,15 @@ class ServerState:
             respond(self.too_many)
             return
         self.requests_in_flight += 1
-        began_s = self.now_s()
+        began_s, source = self.now_s(), request.source
 
         def done(response: Response | StreamingResponse) -> None:
             self.requests_in_flight -= 1
             self.internal_errors_total += response.status == 500
             self.durations.add(self.now_s() - began_s)
-            if isinstance(response, Response) and response.throttled:
-                asyncio.get_running_loop().call_later(THROTTLE_S, respond, response)
+            delay_s = self.failures.secret_delay_s(source) if response.status == 401 else 0.0
+            if delay_s or (isinstance(response, Response) and response.throttled):
+                asyncio.get_running_loop().call_later(THROTTLE_S + delay_s, respond, response)
             else:
                 respond(response)
 

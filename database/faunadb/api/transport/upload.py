@@ -51,7 +51,7 @@ class Upload:
         length = request.headers.get("content-length", "")
         self._declared_bytes = int(length[:20]) if length.isdecimal() else 0
         authorization = request.headers.get("authorization")
-        request.caller = state.gate.recognize(authorization)
+        request.caller, request.source = state.gate.recognize(authorization), intake.source
         self.is_trusted = request.caller is not None or state.gate.is_familiar(authorization)
         self._tenant = UNVERIFIED.path if request.caller is None else state.tenant(request.caller)
         if self.is_trusted:

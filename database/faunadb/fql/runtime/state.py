@@ -27,6 +27,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import FRAMES_MAX, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
+from faunadb.model.codec import PasswordCheck
 from faunadb.model.schema import (
     EMPTY_SCHEMA,
     CollectionDefinition,
@@ -330,6 +331,7 @@ class Context(msgspec.Struct, frozen=True):
     - `cursor_key` signs cursors. Each cursor contains `incarnation`, so that a restored cluster
       rejects older cursors (safety rule 25).
     - `random_bytes` generates the secrets of keys and tokens.
+    - `password_checks` collects the request's checks, by credential ID and digest of the input.
 
     Each change of privileges within a query creates a child context, so contexts form a tree whose
     root is the query's caller.
@@ -347,6 +349,7 @@ class Context(msgspec.Struct, frozen=True):
     cursor_key: bytes = bytes(32)
     incarnation: bytes = b""
     random_bytes: Callable[[int], bytes] | None = None
+    password_checks: dict[tuple[int, bytes], PasswordCheck] | None = None
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # Whether to report performance hints.

@@ -7,10 +7,11 @@ Note: a new collection or function becomes available as a global name only in th
 """
 
 from collections.abc import Iterator
+from hashlib import sha256
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.auth.passwords import password_matches
+from faunadb.fql.auth.passwords import WRONG_PASSWORDS_MAX, password_matches
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.executor.index_lookup import all_documents
@@ -39,7 +40,15 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
-from faunadb.model.schema import CREDENTIALS, TOKENS, CollectionDefinition, SystemCollection
+from faunadb.model.codec import PasswordCheck
+from faunadb.model.schema import (
+    CREDENTIALS,
+    TOKENS,
+    CollectionDefinition,
+    Document,
+    SystemCollection,
+    database_path,
+)
 from faunadb.model.values import Ref, Time, replace_surrogates
 
 
@@ -203,9 +212,25 @@ def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
     """Return whether `secret` matches the credential's password."""
     document = read_existing(rt, this, "verify")
+    return _check_password(rt, document, secret) and identity_exists(rt, document.data["document"])
+
+
+def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
+    """Compare a password with a credential's hash, once in a request, and record the result."""
     rt.charge(system_collections.PASSWORD_STEPS)
-    matches = password_matches(secret, document.data.get("password_hash"))
-    return matches and identity_exists(rt, document.data["document"])
+    stored = credential.data.get("password_hash")
+    checks = {} if rt.context.password_checks is None else rt.context.password_checks
+    key = credential.id, sha256(ascii((stored, password)).encode()).digest()
+    if key not in checks:
+        if sum(not check.matched for check in checks.values()) >= WRONG_PASSWORDS_MAX:
+            raise QueryError(
+                "invalid_request",
+                f"A query cannot check another password after {WRONG_PASSWORDS_MAX} wrong ones. "
+                "Use several queries.",
+            )
+        matched = password_matches(password, stored)
+        checks[key] = PasswordCheck(database_path(rt.view.ancestors), credential.id, matched)
+    return checks[key].matched
 
 
 @method(

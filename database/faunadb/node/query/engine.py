@@ -35,7 +35,7 @@ from faunadb.fql.schema_api.endpoints import (
 )
 from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_diagnostic
 from faunadb.fql.wire.tagged import encode_result
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
@@ -86,8 +86,14 @@ class QueryEngine:
         programs_max: int = PROGRAMS_CACHED_MAX,
         programs_bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
+        # Those of the current request. Only workers check passwords, one request at a time.
+        self._password_checks: dict[tuple[int, bytes], PasswordCheck] = {}
         make_context = partial(
-            Context, cursor_key=cursor_key, incarnation=incarnation, random_bytes=random_bytes
+            Context,
+            cursor_key=cursor_key,
+            incarnation=incarnation,
+            random_bytes=random_bytes,
+            password_checks=self._password_checks,
         )
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
             lambda role, hints: make_context(role=role, hints=hints)
@@ -149,10 +155,18 @@ class QueryEngine:
         Raises `InvalidRequest` and `OverBudget`.
         """
         try:
-            return self._feed(query, schema_of, reader, params)
+            response = self._feed(query, schema_of, reader, params)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
-            return INTERNAL_ERROR_RESPONSE
+            response = INTERNAL_ERROR_RESPONSE
+        finally:
+            checks = self._take_password_checks() if self._password_checks else ()
+        return msgspec.structs.replace(response, password_checks=checks) if checks else response
+
+    def _take_password_checks(self) -> tuple[PasswordCheck, ...]:
+        checks = tuple(self._password_checks.values())
+        self._password_checks.clear()
+        return checks
 
     def _feed(
         self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
@@ -221,10 +235,15 @@ class QueryEngine:
         `InvalidRequest`.
         """
         try:
-            return self._execute(query, view, budget)
+            response, view = self._execute(query, view, budget)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
-            return INTERNAL_ERROR_RESPONSE, view
+            response = INTERNAL_ERROR_RESPONSE
+        finally:
+            checks = self._take_password_checks() if self._password_checks else ()
+        if checks:
+            response = msgspec.structs.replace(response, password_checks=checks)
+        return response, view
 
     def execute_with_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int
@@ -246,7 +265,10 @@ class QueryEngine:
         return response, effects
 
     def _may_write(self, query: Query, root: QueryView, budget: Budget) -> bool:
-        entered = self.enter(query, root, budget)
+        try:
+            entered = self.enter(query, root, budget)
+        finally:
+            self._password_checks.clear()  # `execute` has reported those of role predicates
         return not isinstance(entered, QueryResponse) and may_ever_write(
             entered[1], entered[0].schema
         )

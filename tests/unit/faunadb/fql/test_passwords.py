@@ -87,3 +87,19 @@ def test_empty_password_is_refused(store: EngineStore) -> None:
     assert "constraint_failure" == store.error(CREATE.replace("sesame", ""))
     create_with_hash(store, CHEAP)
     assert "constraint_failure" == store.error("Credential.byId(1)!.update({ password: '' })")
+
+
+def test_query_cannot_try_many_passwords(store: EngineStore) -> None:
+    create_with_hash(store, CHEAP)
+    guesses = "Array.sequence(0, count).map(n => Credential.byId(1)!.verify(n.toString()))"
+
+    assert [False] * 5 == store.data(guesses, count=5)
+    assert "invalid_request" == store.error(guesses, count=6)
+    assert store.data("Credential.byId(1)!.verify('sesame')")
+
+
+def test_repeated_check_notices_a_changed_password(store: EngineStore) -> None:
+    create_with_hash(store, CHEAP)
+
+    assert [True, False] == store.data("""let c = Credential.byId(1)!
+        [c.verify('sesame'), c.update({ password: 'new' }).verify('sesame')]""")

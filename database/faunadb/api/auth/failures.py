@@ -1,0 +1,141 @@
+"""Counting and throttling of failed authentication on one member.
+
+A failed login aborts its transaction, so nothing can be counted in the database. Each member counts
+in memory, for the requests that it has received from clients.
+
+Throttling only delays responses. A refusal would let an attacker lock users out, because behind a
+proxy or a public login function the attacker has the same address and the same key as they have.
+
+- The response to an invalid secret waits longer with each failure of its source address. A valid
+  secret never waits.
+- Every response that depends on a credential with many recent failures waits for up to a second,
+  even if the password was correct. Otherwise an attacker would not wait for the others.
+- Failures for such a credential also queue, so that more connections do not get more responses.
+"""
+
+import asyncio
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Hashable
+from time import monotonic
+
+import msgspec
+
+from faunadb.api.ports import Audit
+from faunadb.errors import OutcomeUnknown
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.request import Reply
+
+TRACKED_MAX = 16_384  # addresses, and separately credentials
+SECRETS_FREE, SECRET_STEP_S, SECRET_DELAY_S_MAX = 20, 0.001, 0.5
+PASSWORDS_FREE, PASSWORD_STEP_S, PASSWORD_DELAY_S_MAX = 5, 0.2, 1.0
+QUEUE_S_MAX = 8.0  # below the time after which the official drivers give up
+SMALL_RESPONSE_BYTES = 4096
+HELD_BYTES_MAX = 16 * 1024 * 1024  # of larger responses that are being delayed
+REPORT_INTERVAL_S = 10.0
+REPORTED_MAX = 50  # entries in one report; further failures are summed up by kind
+_DISCARDED = (
+    "The query ran, but its response was discarded because too many responses to password checks "
+    "are being delayed. Check whether it was applied, and return less data from logins."
+)
+
+
+class _Record(msgspec.Struct):
+    failures: float = 0.0
+    updated_s: float = 0.0
+    queue_end_s: float = 0.0
+
+
+class _RecentFailures:
+    """Failure counts of at most `count_max`, each of which drops by one every `forget_s`."""
+
+    def __init__(self, forget_s: float, count_max: int) -> None:
+        self._forget_s, self._count_max = forget_s, count_max
+        self._records: OrderedDict[Hashable, _Record] = OrderedDict()
+
+    def count(self, key: Hashable, now_s: float) -> float:
+        record = self._records.get(key)
+        if record is None:
+            return 0.0
+        return max(0.0, record.failures - (now_s - record.updated_s) / self._forget_s)
+
+    def add(self, key: Hashable, now_s: float) -> _Record:
+        failures = min(self.count(key, now_s) + 1, self._count_max)
+        record = self._records[key] = self._records.pop(key, _Record())
+        record.failures, record.updated_s = failures, now_s
+        if len(self._records) > TRACKED_MAX:
+            self._records.popitem(last=False)
+        return record
+
+
+class FailedAuthentications:
+    """The failures of one member. `totals` counts them by kind, "secret" or "password"."""
+
+    def __init__(self, audit: Audit, now_s: Callable[[], float] = monotonic) -> None:
+        self._audit, self._now_s = audit, now_s
+        self.totals = {"secret": 0, "password": 0}
+        self._by_source = _RecentFailures(forget_s=1.0, count_max=600)
+        self._by_credential = _RecentFailures(forget_s=60.0, count_max=20)
+        self._unreported = Counter[tuple[str, str, str, int]]()
+        self._next_report_s = 0.0
+        self._held_bytes = 0
+
+    def secret_delay_s(self, source: str) -> float:
+        """Count an invalid secret from the address `source`, and return its response's delay."""
+        self._count("secret", source)
+        excess = self._by_source.add(source, self._now_s()).failures - SECRETS_FREE
+        return min(max(0.0, excess) * SECRET_STEP_S, SECRET_DELAY_S_MAX)
+
+    def password_delay_s(self, response: QueryResponse, source: str) -> float:
+        """Count the wrong passwords of a query, and return its response's delay."""
+        now_s, delay_s = self._now_s(), 0.0
+        for check in response.password_checks:
+            key = check.database, check.credential
+            excess = self._by_credential.count(key, now_s) + 1 - PASSWORDS_FREE
+            wait_s = min(max(0.0, excess) * PASSWORD_STEP_S, PASSWORD_DELAY_S_MAX)
+            if not check.matched:
+                self._count("password", source, check.database, check.credential)
+                record = self._by_credential.add(key, now_s)
+                wait_s = min(max(0.0, record.queue_end_s - now_s) + wait_s, QUEUE_S_MAX)
+                record.queue_end_s = now_s + wait_s
+            delay_s = max(delay_s, wait_s)
+        return delay_s
+
+    def throttle(self, response: QueryResponse, source: str, reply: Reply) -> None:
+        """Pass a response that has `password_checks` to `reply`, after its delay."""
+        delay_s = self.password_delay_s(response, source)
+        if not delay_s:
+            reply(response)
+            return
+        call_later = asyncio.get_running_loop().call_later
+        size_bytes = len(response.data) + len(response.summary)
+        held_bytes = size_bytes if size_bytes > SMALL_RESPONSE_BYTES else 0
+        if self._held_bytes + held_bytes > HELD_BYTES_MAX:
+            call_later(delay_s, reply, OutcomeUnknown(_DISCARDED))
+            return
+
+        def release() -> None:
+            self._held_bytes -= held_bytes
+            reply(response)
+
+        self._held_bytes += held_bytes
+        call_later(delay_s, release)
+
+    def report_if_due(self) -> None:
+        """Call `report` unless it has written something within `REPORT_INTERVAL_S`."""
+        if self._unreported and self._now_s() >= self._next_report_s:
+            self._next_report_s = self._now_s() + REPORT_INTERVAL_S
+            self.report()
+
+    def report(self) -> None:
+        """Write the failures since the last report to the audit log."""
+        unreported, self._unreported = self._unreported, Counter()
+        for (kind, source, database, credential), count in unreported.items():
+            target = {"database": database, "credential": str(credential)} if database else {}
+            self._audit(f"{kind}.reject", {"source": source, **target, "count": count})
+
+    def _count(self, kind: str, source: str, database: str = "", credential: int = 0) -> None:
+        self.totals[kind] += 1
+        key = kind, source, database, credential
+        if key not in self._unreported and len(self._unreported) >= REPORTED_MAX:
+            key = kind, "other", "", 0
+        self._unreported[key] += 1
