@@ -80,6 +80,7 @@ nav:
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
           - how-to/point-in-time-without-kubernetes.md
+          - how-to/encrypt-backups-without-kubernetes.md
           - how-to/quorum-loss-without-kubernetes.md
   - Runbooks:
       - runbooks/FaunaBackupNotVerified.md
@@ -119,6 +120,7 @@ nav:
       - explanation/authorization.md
       - explanation/failure-handling.md
       - explanation/untrusted-clients.md
+      - explanation/encryption-at-rest.md
       - explanation/performance.md
   - Internals:
       - internals/safety.md

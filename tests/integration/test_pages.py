@@ -208,3 +208,17 @@ def test_bulk_changes_guide(tmp_path: Path) -> None:
 
     assert str(["archived"] * 10) in output
     assert 10 == output.count("next ID:")
+
+
+@pytest.mark.extended
+def test_backup_encryption_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/encrypt-backups-without-kubernetes.md", tmp_path)
+
+    [key_id] = re.findall(r"^[0-9a-f]{16}$", output, re.MULTILINE)
+    assert re.search(f"orders +monday .* restore +{key_id}\n", output)
+    assert re.search(r"monday/data-00001-\w+\.zst failed authentication", output)
+    assert "exit code 78" in output
+    stored = [path.read_bytes() for path in tmp_path.glob("*/backups/**/*.*")]
+    assert {b"FaunaEN1"} == {block[:8] for block in stored}
+    assert 2 == len({block[8:16] for block in stored})  # the archiver followed the rotation
+    assert any(b"Ada" in path.read_bytes() for path in tmp_path.glob("*/restored/snap-*/*"))

@@ -8,6 +8,7 @@
 """
 
 from mutation.authorization import MUTATIONS as AUTHORIZATION
+from mutation.backups import MUTATIONS as BACKUPS
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
@@ -24,6 +25,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *TRANSACTIONS,
     *DATABASES,
     *AUTHORIZATION,
+    *BACKUPS,
 )
 
 __all__ = ["MUTATIONS", "Mutation"]

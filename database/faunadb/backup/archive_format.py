@@ -16,6 +16,7 @@ compressed bytes.
 
 import hashlib
 import re
+import struct
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ from faunadb.raft.records import decode_records, encode_records
 
 SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus one entry
 _LEVEL = 3
+_SKIPPABLE_FRAME = 0x184D2A50
 _FOLDER = re.compile(r"([0-9]{10})-([0-9a-f]{32})")
 _SEGMENT = re.compile(r"([0-9]{20})-([0-9]{20})-([0-9a-f]{64})\.zst")
 _GAP = re.compile(r"gap-([0-9]{20})-([0-9]{20})\.json")
@@ -128,9 +130,17 @@ def parse_listing(keys: Iterable[str]) -> ArchiveListing:
     return ArchiveListing(tuple(sorted(segments)), tuple(sorted(gaps)))
 
 
-def encode_segment(folder: str, entries: Sequence[Entry]) -> tuple[Segment, bytes]:
-    """Return the segment's description and its compressed contents."""
+def encode_segment(
+    folder: str, entries: Sequence[Entry], salt: bytes = b""
+) -> tuple[Segment, bytes]:
+    """Return the segment's description and its compressed contents.
+
+    A secret `salt` keeps the digest in an encrypted segment's name from confirming a guess of its
+    contents. It is appended as a frame that zstd skips.
+    """
     block = zstandard.ZstdCompressor(level=_LEVEL).compress(encode_records(entries))
+    if salt:
+        block += struct.pack("<II", _SKIPPABLE_FRAME, len(salt)) + salt
     sha256 = hashlib.sha256(block).hexdigest()
     first, last = entries[0].index, entries[-1].index
     name = f"{first:020d}-{last:020d}-{sha256}.zst"

@@ -8,6 +8,7 @@ Invariants:
 - Objects are deleted oldest first, so an interruption leaves no hole.
 - The newest segment is always kept.
 - If any manifest is unreadable, nothing is deleted, because the entries it needs are unknown.
+- A backup that has no key or an unknown one keeps its segments, but never causes a deletion.
 
 Note: every timestamp in a deleted segment is below the timestamp ceiling of every remaining backup
 (safety rule 10, docs/internals/safety.md).
@@ -23,9 +24,10 @@ from faunadb.backup.archive_format import (
     gap_key,
     parse_listing,
 )
+from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import MANIFEST
 from faunadb.backup.object_store import ObjectStore, StoreFailed
-from faunadb.backup.verify import find_manifest
+from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
 
 INTERVAL_S = 3600.0
@@ -61,15 +63,24 @@ def trim(objects: ObjectStore, cluster_id: str) -> int:
 def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> dict[str, int]:
     """Map each archive folder to the log index of its oldest complete backup."""
     oldest: dict[str, int] = {}
+    authenticated: set[str] = set()
     for key in keys:
         match key.split("/")[-2:]:
             case [backup_id, name] if name == MANIFEST:
-                manifest = find_manifest(objects, cluster_id, backup_id)
+                try:
+                    manifest, is_trusted = find_manifest(objects, cluster_id, backup_id), True
+                except Refused as refused:
+                    if not refused.summary:
+                        raise
+                    manifest = decode_backup_manifest(refused.summary, cluster_id, backup_id)
+                    is_trusted = False
                 if manifest is not None:
                     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
                     folder = archive_folder(cluster_id, incarnation)
                     oldest[folder] = min(manifest.index, oldest.get(folder, manifest.index))
-    return oldest
+                    if is_trusted:
+                        authenticated.add(folder)
+    return {folder: index for folder, index in oldest.items() if folder in authenticated}
 
 
 def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:

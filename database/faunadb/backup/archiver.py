@@ -124,7 +124,10 @@ class Lag:
 
 
 class Archiver:
-    """Archives the log of one cluster. Start `run` as a task, and call `status` at any time."""
+    """Archives the log of one cluster. Start `run` as a task, and call `status` at any time.
+
+    `salt` is passed to `encode_segment`.
+    """
 
     def __init__(
         self,
@@ -133,7 +136,10 @@ class Archiver:
         source: MemberLogs,
         limits: ArchiveLimits,
         log: LogEvent,
+        *,
+        salt: bytes = b"",
     ) -> None:
+        self._salt = salt
         self._objects, self._source, self._limits, self._log = objects, source, limits, log
         self._status = ArchiveStatus(cluster_id=cluster_id)
         self._incarnation: Incarnation | None = None
@@ -276,7 +282,7 @@ class Archiver:
         )
 
     def _put(self, folder: str, entries: list[Entry]) -> int:
-        segment, block = encode_segment(folder, entries)
+        segment, block = encode_segment(folder, entries, self._salt)
         self._objects.put(segment.key, block)
         return segment.last
 

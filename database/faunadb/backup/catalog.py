@@ -14,7 +14,9 @@ A cluster that started from copied volumes keeps the original's cluster ID and w
 The catalog is computed from the objects themselves. There is no index that could be outdated.
 
 Note: the catalog reads all manifests and the last segment of each window. It compares only the
-sizes of other objects, so a restore can still find damage in them.
+sizes of other objects, so a restore can still find damage in them. With keys, it uses only
+authenticated objects. Without keys, it uses the summaries of encrypted ones, so a restore must read
+the selected manifest again.
 """
 
 import re
@@ -36,10 +38,11 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
+from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import LOG, MANIFEST, Manifest, backup_folder
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
-from faunadb.backup.replay import parse_time, transaction_times
-from faunadb.backup.verify import find_manifest
+from faunadb.backup.replay import claimed_summary, parse_time, transaction_times
+from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
 
 READERS = 8  # manifests that are read concurrently
@@ -59,6 +62,8 @@ class Backup(msgspec.Struct, frozen=True):
     last_index: int  # the last entry that the backup and the archive can restore
     last_ts: int  # the time of the last transaction up to that entry
     limit: str  # why later archived entries are out of reach; "" if there are none
+    refusal: str = ""  # why a segment at the end of the window failed authentication
+    key_id: str = ""  # the encryption key, if the backup was listed from its summary
 
     @property
     def created_us(self) -> int:
@@ -98,6 +103,7 @@ class UnusableBackup(NamedTuple):
     folder: str  # as `Timeline.folder`
     backup_id: str
     problem: str
+    is_refused: bool = False  # its manifest failed authentication
 
 
 class Catalog(NamedTuple):
@@ -106,6 +112,11 @@ class Catalog(NamedTuple):
     timelines: tuple[Timeline, ...]
     unusable: tuple[UnusableBackup, ...]
     other_prefixes: tuple[str, ...]  # folders of the store that hold backups of their own
+
+
+class _Found(NamedTuple):
+    manifest: Manifest
+    key_id: str = ""
 
 
 def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
@@ -140,11 +151,11 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
             folders.add((found[2], found[3]))
     with ThreadPoolExecutor(READERS) as pool:
         backups = list(pool.map(partial(_read_backup, objects, sizes), sorted(folders)))
-    manifests: dict[tuple[str, Incarnation], list[Manifest]] = {key: [] for key in archives}
+    manifests: dict[tuple[str, Incarnation], list[_Found]] = {key: [] for key in archives}
     for each in backups:
-        if isinstance(each, Manifest):
-            incarnation = Incarnation(each.incarnation, each.incarnation_salt)
-            manifests.setdefault((each.cluster_id, incarnation), []).append(each)
+        if isinstance(each, _Found):
+            incarnation = Incarnation(each.manifest.incarnation, each.manifest.incarnation_salt)
+            manifests.setdefault((each.manifest.cluster_id, incarnation), []).append(each)
     timelines = [
         _read_timeline(objects, key, found, {name: sizes[name] for name in archives[key]})
         for key, found in manifests.items()
@@ -162,33 +173,47 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
 
 def _read_backup(
     objects: ObjectStore, sizes: Mapping[str, int], ids: tuple[str, str]
-) -> Manifest | UnusableBackup:
+) -> _Found | UnusableBackup:
     folder = backup_folder(*ids)
     try:
-        manifest = find_manifest(objects, *ids) if f"{folder}/{MANIFEST}" in sizes else None
-        if manifest is None:
+        found = _manifest_or_summary(objects, ids) if f"{folder}/{MANIFEST}" in sizes else None
+        if found is None:
             return UnusableBackup(*ids, "incomplete: it is in progress or was interrupted")
-        parse_time(manifest.created)
+        parse_time(found.manifest.created)
+    except Refused as error:
+        return UnusableBackup(*ids, f"refused: {error.detail}", is_refused=True)
     except (Corrupt, ValueError) as error:
         detail = error.detail if isinstance(error, Corrupt) else str(error)
         return UnusableBackup(*ids, f"damaged: {detail}")
-    for part in manifest.parts:
-        if sizes.get(f"{folder}/{part.name}") != part.stored_bytes:
+    for part in found.manifest.parts:
+        if not part.has_size(sizes.get(f"{folder}/{part.name}")):
             return UnusableBackup(*ids, f"damaged: {part.name} is missing or has the wrong size")
-    return manifest
+    return found
+
+
+def _manifest_or_summary(objects: ObjectStore, ids: tuple[str, str]) -> _Found | None:
+    try:
+        manifest = find_manifest(objects, *ids)
+    except Refused as refused:
+        if refused.reason != KEY_REQUIRED:
+            raise
+        return _Found(decode_backup_manifest(refused.summary, *ids), refused.key_id)
+    return None if manifest is None else _Found(manifest)
 
 
 def _read_timeline(
     objects: ObjectStore,
     key: tuple[str, Incarnation],
-    manifests: list[Manifest],
+    manifests: list[_Found],
     archive: Mapping[str, int],
 ) -> Timeline:
     listing = parse_listing(name for name in archive if name.startswith(archive_folder(*key)))
     reader = _SegmentTimes(objects)
     backups = tuple(
-        _with_window(manifest, listing, reader)
-        for manifest in sorted(manifests, key=lambda each: (each.index, each.created))
+        msgspec.structs.replace(_with_window(manifest, listing, reader), key_id=key_id)
+        for manifest, key_id in sorted(
+            manifests, key=lambda each: (each.manifest.index, each.manifest.created)
+        )
     )
     _, archived_ts = reader.end_of(list(listing.segments))
     return Timeline(
@@ -209,6 +234,7 @@ class _SegmentTimes:
     def __init__(self, objects: ObjectStore) -> None:
         self._objects = objects
         self._last_ts = cache(self._read_last_ts)
+        self.refusals: dict[Segment, str] = {}
 
     def end_of(self, path: list[Segment]) -> tuple[list[Segment], int]:
         """Return `path` without a damaged end, and its last transaction time (0 if none)."""
@@ -224,6 +250,12 @@ class _SegmentTimes:
     def _read_last_ts(self, segment: Segment) -> int | None:
         try:
             return max(transaction_times(self._objects, segment), default=0)
+        except Refused as refused:
+            if refused.reason == KEY_REQUIRED and (summary := claimed_summary(refused)):
+                return summary.last_ts
+            # The segment stays on the path, so a restore of the latest point fails with its name.
+            self.refusals[segment] = refused.detail
+            return 0
         except (Corrupt, ObjectMissing):
             return None
 
@@ -245,7 +277,8 @@ def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTi
         # The backup was taken just after a restore. Its last transaction is the restore point,
         # which belongs to an earlier timeline.
         from_us = max(from_us, parse_time(manifest.created))
-    return Backup(manifest, from_us, max(from_us, last_ts), last_index, last_ts, limit)
+    refusal = next((reader.refusals[each] for each in path if each in reader.refusals), "")
+    return Backup(manifest, from_us, max(from_us, last_ts), last_index, last_ts, limit, refusal)
 
 
 def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from faunadb.backup.encryption import encrypted_size
 from faunadb.errors import Corrupt
 
 FORMAT = 1
@@ -42,6 +43,10 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     sha256: str
     first_key: str
     last_key: str
+
+    def has_size(self, listed_bytes: int | None) -> bool:
+        """Return whether an object of this size can be the part, encrypted or not."""
+        return listed_bytes in (self.stored_bytes, encrypted_size(self.stored_bytes))
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,6 +118,16 @@ def part_name(number: int, run: str) -> str:
     `run` is eight hex digits that identify the attempt, so attempts never overwrite each other.
     """
     return f"data-{number:05d}-{run}.zst"
+
+
+def redacted(manifest: Manifest) -> Manifest:
+    """Return a valid manifest without keys, collection names and hashes of the data."""
+    parts = tuple(
+        msgspec.structs.replace(part, sha256="", first_key=f"{at:08x}", last_key=f"{at:08x}")
+        for at, part in enumerate(manifest.parts)
+    )
+    documents = {"": sum(manifest.documents.values())}
+    return msgspec.structs.replace(manifest, state_hash="0" * 32, documents=documents, parts=parts)
 
 
 def encode_manifest(manifest: Manifest) -> bytes:

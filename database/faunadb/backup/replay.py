@@ -34,6 +34,7 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
+from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import LOG, Manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.progress import Progress
@@ -48,6 +49,7 @@ BATCH_ENTRIES = 1000  # entries applied per write transaction
 # How far a timestamp can be ahead of real time: the allowance for clients plus the ceiling's
 # margin.
 CLOCK_LEAD_US_MAX = 61_000_000
+_TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
 
 
 @dataclass(frozen=True)
@@ -80,6 +82,13 @@ class ReplayEnd:
     term: int
     index: int
     last_ts: int
+
+
+class SegmentSummary(msgspec.Struct, frozen=True):
+    """A segment's last transaction time and highest timestamp in microseconds, or 0 for none."""
+
+    last_ts: int
+    highest_us: int
 
 
 class Plan(NamedTuple):
@@ -144,6 +153,23 @@ def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
     return _times(_read(objects, segment))
 
 
+def summarize_entries(entries: Sequence[Entry]) -> SegmentSummary:
+    """Return the summary of a segment's entries. Raises `Corrupt`."""
+    payloads = [_payload(entry) for entry in entries]
+    last_ts = max((p.ts for p in payloads if isinstance(p, Transaction)), default=0)
+    ceilings = [p.ceiling for p in payloads if isinstance(p, Transaction | RaiseCeiling)]
+    return SegmentSummary(last_ts, max([last_ts, *ceilings]))
+
+
+def claimed_summary(refused: Refused) -> SegmentSummary | None:
+    """Return the unauthenticated summary of a refused segment, or None if it has no valid one."""
+    try:
+        summary = msgspec.json.decode(refused.summary, type=SegmentSummary)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return None
+    return summary if 0 <= summary.last_ts <= summary.highest_us <= _TIME_US_MAX else None
+
+
 def parse_time(text: str) -> int:
     """Parse an RFC 3339 time into microseconds since the Unix epoch. Raises ValueError.
 
@@ -191,10 +217,13 @@ def _check_reaches(
     ts_us: int,
 ) -> None:
     """Raise `TargetUnreachable` unless `path` contains a transaction at or after `ts_us`."""
-    last_ts = manifest.last_ts
+    last_ts, refused = manifest.last_ts, None
     for segment in reversed(path):
         try:
             times = transaction_times(objects, segment)
+        except Refused as error:
+            refused = error
+            continue
         except Corrupt:
             continue  # the replay reports the damage if it needs this segment
         if times:
@@ -202,6 +231,8 @@ def _check_reaches(
             break
     if last_ts >= ts_us:
         return
+    if refused is not None:
+        raise refused
     covered_to = path[-1].last if path else manifest.index
     raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
@@ -264,6 +295,7 @@ def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
 
     For a damaged segment, assume the latest timestamp that it could contain: the current time plus
     `CLOCK_LEAD_US_MAX`. The backup and the entries before that segment thus remain restorable.
+    The summary of a segment that predates the configured keys can only lower that assumption.
     """
     highest, folders_done = 0, set[str]()
     segments = parse_listing(_keys(objects, f"{cluster_id}/{LOG}")).segments
@@ -272,15 +304,18 @@ def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
         if folder in folders_done:
             continue
         try:
-            payloads = [_payload(entry) for entry in _read(objects, segment)]
-        except Corrupt:
-            highest = max(highest, time.time_ns() // 1000 + CLOCK_LEAD_US_MAX)
+            found_us = summarize_entries(_read(objects, segment)).highest_us
+        except Corrupt as error:
+            possible_us = time.time_ns() // 1000 + CLOCK_LEAD_US_MAX
+            summary = claimed_summary(error) if isinstance(error, Refused) else None
+            if summary is None:
+                highest = max(highest, possible_us)
+            else:
+                highest = max(highest, min(possible_us, summary.highest_us))
             continue
-        times = [p.ceiling for p in payloads if isinstance(p, Transaction | RaiseCeiling)]
-        times += [p.ts for p in payloads if isinstance(p, Transaction)]
-        if times:
+        if found_us:
             folders_done.add(folder)
-            highest = max(highest, *times)
+            highest = max(highest, found_us)
     return highest
 
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
-from faunadb.backup.manifest import Manifest
+from faunadb.backup.manifest import MANIFEST, Manifest
 from faunadb.backup.replay import Target, format_time
 
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
@@ -58,6 +58,8 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
     else:
         backup, target = _in_newest(timelines, query)
         warnings = _latest_warnings(catalog, timelines, backup) if target != query.target else []
+    if refused := _refusal_warning(catalog, timelines, query):
+        warnings.append(refused)
     if backup.manifest.verified == "none":
         warnings.append(f"backup {backup.manifest.backup_id} was not verified when it was taken")
     subfolder = next(each.subfolder for each in timelines if backup in each.backups)
@@ -154,9 +156,9 @@ def _at_time(
         if backup.from_us <= ts_us <= backup.to_us
     ]
     if not reaching:
-        raise TargetUnreachable(
-            "not_recoverable", f"{format_time(ts_us)} cannot be restored; {_recoverable(timelines)}"
-        )
+        refusals = [each.refusal for one in timelines for each in one.backups if each.refusal]
+        facts = [f"{format_time(ts_us)} cannot be restored", _recoverable(timelines)]
+        raise TargetUnreachable("not_recoverable", "; ".join(facts + refusals[-1:]))
     # A cluster that was restored from another starts with that one's last transaction.
     owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
     concurrent = [each for each in owners[1:] if began_us(each) < ts_us - OVERLAP_US_MAX]
@@ -177,6 +179,17 @@ def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Ba
     if skipped := [each.backup_id for each in catalog.unusable if each.folder == folder]:
         warnings.append(f"incomplete or damaged backups were skipped: {_listed(skipped)}")
     return warnings
+
+
+def _refusal_warning(catalog: Catalog, timelines: Sequence[Timeline], query: RestoreQuery) -> str:
+    """Return a warning about the backups that failed authentication, or "" if none is relevant."""
+    folders = {each.folder for each in timelines}
+    names = [
+        f"{each.folder}/{each.backup_id}/{MANIFEST}"
+        for each in catalog.unusable
+        if each.is_refused and each.folder in folders and not query.backup_id
+    ]
+    return f"these objects were not authenticated: {_listed(names)}" if names else ""
 
 
 def _candidates(timeline: Timeline, query: RestoreQuery) -> list[Backup]:

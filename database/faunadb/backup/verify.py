@@ -9,6 +9,7 @@ Note: the manifest is the commit point. A folder without one is an unfinished ba
 are meaningless. `discard` therefore deletes the manifest first.
 """
 
+import hashlib
 from collections.abc import Iterator
 
 from faunadb.backup.manifest import (
@@ -26,8 +27,12 @@ from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt
 
 
-def find_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> Manifest | None:
+def find_manifest(
+    objects: ObjectStore, cluster_id: str, backup_id: str, sha256: str = ""
+) -> Manifest | None:
     """Return the manifest of a complete backup, or None. Raises `Corrupt` or `StoreFailed`.
+
+    `sha256` is the digest that the manifest must have, or "" to accept any.
 
     Callers delete data when the result is None, so a 404 must be confirmed by a listing. A proxy
     without a backend also returns 404.
@@ -42,6 +47,18 @@ def find_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> Mani
                 f"{location} is listed, but reading it returned 'not found'"
             ) from error
         return None
+    if sha256 and (found := hashlib.sha256(block).hexdigest()) != sha256:
+        raise Corrupt(
+            "manifest",
+            f"{location} has SHA-256 {found}, but {sha256} was recorded when the backup was taken;"
+            " the backup was modified or replaced, so restore another one",
+        )
+    return decode_backup_manifest(block, cluster_id, backup_id)
+
+
+def decode_backup_manifest(block: bytes | memoryview, cluster_id: str, backup_id: str) -> Manifest:
+    """Decode a manifest and check that it describes this backup. Raises `Corrupt`."""
+    location = f"{backup_folder(cluster_id, backup_id)}/{MANIFEST}"
     manifest = decode_manifest(block, location)
     if (manifest.cluster_id, manifest.backup_id) != (cluster_id, backup_id):
         raise Corrupt(
@@ -76,7 +93,7 @@ def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     listed = dict(objects.list(folder))
     for part in manifest.parts:
-        if listed.get(f"{folder}/{part.name}") != part.stored_bytes:
+        if not part.has_size(listed.get(f"{folder}/{part.name}")):
             return part
     return None
 

@@ -20,6 +20,7 @@ from aiohttp import web
 
 from faunadb.backup.archive_retention import trim_periodically
 from faunadb.backup.archiver import ArchiveLimits, Archiver
+from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
@@ -37,7 +38,8 @@ def run_archive(options: dict[str, Any]) -> None:
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
         listen = Address.parse(options["listen"])
-        objects = open_store(options["store"], options["credentials_dir"], options["ca_file"])
+        store = open_store(options["store"], options["credentials_dir"], options["ca_file"])
+        objects = EncryptedStore(store, options["encryption_key_dir"])
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))
     except OSError as error:
@@ -65,7 +67,8 @@ async def _archive(
     logger = Logger(options["log_format"], "archive")
     tls_dir: Path = options["tls_dir"]
     async with LogSource(members, tls_dir, options["cluster_id"]) as source:
-        archive = Archiver(options["cluster_id"], objects, source, limits, logger.event)
+        salt = os.urandom(16) if options["encryption_key_dir"] else b""
+        archive = Archiver(options["cluster_id"], objects, source, limits, logger.event, salt=salt)
         listener = HttpListener(_status_application(archive), HttpLimits())
         port = await listener.start(listen.host, listen.port)
         logger.event("status_server_started", address=(listen.host, port))

@@ -31,6 +31,7 @@ from faunadb.backup.create import (
     make_backup,
     verify_backup,
 )
+from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.object_store import (
     InvalidStoreConfig,
     ObjectStore,
@@ -161,7 +162,8 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
     """Return the backup and the target to restore. Raises `TargetUnreachable`."""
     query = _query(options)
     if query is None:
-        found = _require_manifest(context.objects, options["from_cluster_id"], options["backup_id"])
+        ids = options["from_cluster_id"], options["backup_id"]
+        found = _require_manifest(context.objects, *ids, options["manifest_sha256"])
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
     point = select(read_catalog(context.objects, query.cluster_id), query)
@@ -234,9 +236,8 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
             )
             return _restore_result(restored)
         objects = Subfolder(context.objects, restore_options.subfolder)
-        manifest = _require_manifest(
-            objects, restore_options.from_cluster_id, restore_options.backup_id
-        )
+        ids = restore_options.from_cluster_id, restore_options.backup_id
+        manifest = _require_manifest(objects, *ids, options["manifest_sha256"])
         target = replay.Target.parse(restore_options.target)
         plan = replay.make_plan(objects, manifest, target)
         base = verify.base_pairs(objects, manifest, context.progress)
@@ -253,11 +254,16 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     `Corrupt`.
     """
     selected = _select_point(context, options)
-    manifest, objects = selected.manifest, Subfolder(context.objects, selected.subfolder)
+    objects = Subfolder(context.objects, selected.subfolder)
+    ids = selected.manifest.cluster_id, selected.manifest.backup_id
+    manifest = _require_manifest(objects, *ids, options["manifest_sha256"])
     if part := verify.missing_part(objects, manifest):
         raise Corrupt(
             "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
         )
+    if options["encryption_key_dir"] or options["manifest_sha256"]:
+        # The operator stops the members after a dry run, so a forged part must be found now.
+        verify.read_back(objects, manifest, context.progress)
     plan = replay.make_plan(objects, manifest, selected.target)
     point = replay.predict_end(plan, objects, context.progress)
     return {
@@ -295,8 +301,10 @@ def _restore_result(restored: RestoreResult) -> dict[str, Any]:
     }
 
 
-def _require_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> manifest.Manifest:
-    manifest = verify.find_manifest(objects, cluster_id, backup_id)
+def _require_manifest(
+    objects: ObjectStore, cluster_id: str, backup_id: str, sha256: str = ""
+) -> manifest.Manifest:
+    manifest = verify.find_manifest(objects, cluster_id, backup_id, sha256.lower())
     if manifest is None:
         fail(
             1,
@@ -359,7 +367,8 @@ def _open_store(options: dict[str, Any]) -> ObjectStore:
                 options[name] = manifest.check_cluster_id(options[name])
         if "backup_id" in options and (options["backup_id"] or "from_cluster" not in options):
             manifest.check_backup_id(options["backup_id"])  # only a restore can omit it
-        return open_store(options["store"], options["credentials_dir"], options["ca_file"])
+        objects = open_store(options["store"], options["credentials_dir"], options["ca_file"])
+        return EncryptedStore(objects, options.get("encryption_key_dir"))
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))
     except OSError as error:

@@ -39,6 +39,16 @@ def _store_options(command: Any) -> Any:
     )(command)
 
 
+def _key_option(command: Any) -> Any:
+    return click.option(
+        "--encryption-key-dir",
+        type=_EXISTING_DIRECTORY,
+        help="Directory with one encryption key in each file, as 64 hex digits. The key in the "
+        "file `current` encrypts new objects, and every key decrypts. Objects that are not "
+        "authenticated by one of the keys are refused.",
+    )(command)
+
+
 def _backup_id_option(command: Any) -> Any:
     return click.option(
         "--backup-id", required=True, help="Name of the backup in the object store."
@@ -83,6 +93,7 @@ def _scratch_dir_option(command: Any) -> Any:
 )
 @_backup_id_option
 @_store_options
+@_key_option
 @_scratch_dir_option
 @click.option(
     "--verify",
@@ -116,6 +127,7 @@ def backup(**options: Any) -> None:
 @_cluster_id_option
 @_backup_id_option
 @_store_options
+@_key_option
 @_scratch_dir_option
 @click.option(
     "--restore",
@@ -131,6 +143,7 @@ def verify(**options: Any) -> None:
 
 @click.command()
 @_store_options
+@_key_option
 @click.option(
     "--from-cluster",
     default="",
@@ -155,6 +168,13 @@ def verify(**options: Any) -> None:
     default="",
     help="The backup to start from. Default: the best one for the target, which then defaults "
     "to latest.",
+)
+@click.option(
+    "--manifest-sha256",
+    default="",
+    metavar="DIGEST",
+    help="Refuse the backup unless its manifest has this digest, which `faunadb backup` "
+    "reported as manifest_sha256.",
 )
 @click.option(
     "--data-dir",
@@ -236,7 +256,7 @@ def restore(**options: Any) -> None:
 def list_backups(**options: Any) -> None:
     """List the backups in an object store and the times that can be restored.
 
-    With a name, lists only that cluster. No cluster has to be running.
+    With a name, lists only that cluster. No cluster has to be running, and no key is needed.
     """
     from faunadb.cli.backup import run_list_backups  # noqa: PLC0415 - keeps --help fast
 
@@ -273,6 +293,7 @@ def delete_backup(**options: Any) -> None:
 )
 @_cluster_id_option
 @_store_options
+@_key_option
 @click.option(
     "--segment-mib",
     type=click.IntRange(1, 64),

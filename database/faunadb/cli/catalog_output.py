@@ -21,7 +21,9 @@ def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
             for each in timelines
         ],
         "unusable": [
-            each._asdict() for each in catalog.unusable if not cluster or each.folder in folders
+            {"folder": each.folder, "backup_id": each.backup_id, "problem": each.problem}
+            for each in catalog.unusable
+            if not cluster or each.folder in folders
         ],
         "other_prefixes": list(catalog.other_prefixes),
     }
@@ -33,16 +35,20 @@ def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
     windows: list[Row] = [
         ("CLUSTER", "RECOVERABLE FROM", "TO", "TIMELINE", "CLUSTER ID/INCARNATION")
     ]
+    key_ids = ["KEY"]
     for timeline in listing["timelines"]:
         cluster = timeline["cluster"] or "<unnamed>"
         for each in timeline["backups"]:
             facts = (_size(each["stored_bytes"]), str(each["documents"]), each["verified"] or "-")
             backups.append((cluster, each["backup_id"], each["created"], *facts))
+            key_ids.append(each.get("key_id", "-"))
         state = "latest" if timeline["latest"] else "earlier"
         ids = f"{timeline['cluster_id']}/{timeline['incarnation']}"
         ids += f" in {timeline['subfolder']}" if timeline["subfolder"] else ""
         ranges = timeline["recoverable"] or [{"from": "<none>", "to": "<none>"}]
         windows += [(cluster, each["from"], each["to"], state, ids) for each in ranges]
+    if set(key_ids[1:]) - {"-"}:
+        backups = [(*row, key_id) for row, key_id in zip(backups, key_ids, strict=True)]
     yield from _table(backups) if len(backups) > 1 else ["No usable backups found."]
     if len(windows) > 1:
         yield ""
@@ -80,6 +86,7 @@ def _backup_json(backup: Backup) -> dict[str, Any]:
         "stored_bytes": manifest.stored_bytes(),
         "documents": sum(manifest.documents.values()),
         "verified": manifest.verified,
+        **({"key_id": backup.key_id} if backup.key_id else {}),
     }
 
 
