@@ -65,6 +65,7 @@ nav:
           - how-to/troubleshoot.md
       - Back up and recover:
           - how-to/backup.md
+          - how-to/encrypt-backups.md
           - how-to/restore.md
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md

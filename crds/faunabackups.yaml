@@ -314,6 +314,22 @@ spec:
                           x-kubernetes-validations:
                             - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
                               message: subPath must be a relative path without . or .. components
+                    encryption:
+                      description: >-
+                        Encrypt and authenticate backups and archived log segments. Objects that
+                        none of the keys authenticates are refused. If a backup or a restore omits
+                        this, the keys in its cluster's `spec.backup.storage` are used.
+                      type: object
+                      required: [secretName]
+                      properties:
+                        secretName:
+                          description: >-
+                            The name of a Secret in which every entry is a key of 64 hex digits.
+                            The entry `current` encrypts, and all entries decrypt. The operator
+                            never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                 target:
                   description: >-
                     The member to read from. `PreferReplica` uses the leader only when no other

@@ -938,6 +938,22 @@ spec:
                                     - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
                                       message: subPath must be a relative path without . or ..
                                         components
+                            encryption:
+                              description: >-
+                                Encrypt and authenticate backups and archived log segments. Objects that
+                                none of the keys authenticates are refused. If a backup or a restore omits
+                                this, the keys in its cluster's `spec.backup.storage` are used.
+                              type: object
+                              required: [secretName]
+                              properties:
+                                secretName:
+                                  description: >-
+                                    The name of a Secret in which every entry is a key of 64 hex digits.
+                                    The entry `current` encrypts, and all entries decrypt. The operator
+                                    never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
                         clusterName:
                           description: >-
                             The name of the cluster that was backed up, as `NAME` or
@@ -968,6 +984,13 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 100
+                        manifestSHA256:
+                          description: >-
+                            Refuse the backup unless its manifest has this digest, which is
+                            `status.manifestSHA256` of the FaunaBackup.
+                          type: string
+                          maxLength: 64
+                          pattern: ^[0-9a-f]{64}$
                         targetTime:
                           description: >-
                             Restore to this point in time (RFC 3339), or to the `latest` recoverable
@@ -1247,6 +1270,22 @@ spec:
                               x-kubernetes-validations:
                                 - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
                                   message: subPath must be a relative path without . or .. components
+                        encryption:
+                          description: >-
+                            Encrypt and authenticate backups and archived log segments. Objects that
+                            none of the keys authenticates are refused. If a backup or a restore omits
+                            this, the keys in its cluster's `spec.backup.storage` are used.
+                          type: object
+                          required: [secretName]
+                          properties:
+                            secretName:
+                              description: >-
+                                The name of a Secret in which every entry is a key of 64 hex digits.
+                                The entry `current` encrypts, and all entries decrypt. The operator
+                                never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
                 paused:
                   description: >-
                     Pause reconciliation. The operator changes nothing but continues to update

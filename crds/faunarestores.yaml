@@ -343,6 +343,22 @@ spec:
                                     - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
                                       message: subPath must be a relative path without . or ..
                                         components
+                            encryption:
+                              description: >-
+                                Encrypt and authenticate backups and archived log segments. Objects that
+                                none of the keys authenticates are refused. If a backup or a restore omits
+                                this, the keys in its cluster's `spec.backup.storage` are used.
+                              type: object
+                              required: [secretName]
+                              properties:
+                                secretName:
+                                  description: >-
+                                    The name of a Secret in which every entry is a key of 64 hex digits.
+                                    The entry `current` encrypts, and all entries decrypt. The operator
+                                    never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
                         clusterName:
                           description: >-
                             The name of the cluster that was backed up, as `NAME` or
@@ -373,6 +389,13 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 100
+                        manifestSHA256:
+                          description: >-
+                            Refuse the backup unless its manifest has this digest, which is
+                            `status.manifestSHA256` of the FaunaBackup.
+                          type: string
+                          maxLength: 64
+                          pattern: ^[0-9a-f]{64}$
                     survivingMember:
                       description: >-
                         Recover from one remaining member after a majority of the voters has been

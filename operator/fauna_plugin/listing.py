@@ -92,7 +92,7 @@ def _parse_spec(fields: Object) -> Spec:
         spec = msgspec.convert({**fields, "storage": {"size": ""}}, Spec)
     except msgspec.ValidationError as error:
         raise Refused(f"the FaunaCluster spec is invalid: {error}") from None
-    if spec.backup.storage is None or len(spec.backup.storage.as_dict) != 1:
+    if spec.backup.storage is None or len(spec.backup.storage.without_keys.as_dict) != 1:
         raise Refused("spec.backup.storage must set exactly one of s3, gcs, azure and pvc")
     if error_text := template_error(spec, "backup"):
         raise Refused(error_text)
@@ -103,7 +103,7 @@ def _check_dependencies(kubectl: Kubectl, spec: Spec) -> None:
     """Raise `Refused` for a missing Secret or PVC, for which the pod would wait indefinitely."""
     storage = spec.backup.storage
     assert storage is not None, "checked by _parse_spec"
-    required = [("Secret", name) for name in storage.secret_names]
+    required = [("Secret", name) for name in storage.without_keys.secret_names]
     required += [("PersistentVolumeClaim", storage.pvc_name)] if storage.pvc_name else []
     for kind, name in required:
         try:

@@ -39,6 +39,11 @@ OPTIONS = (
     ),
     (("--endpoint-ca",), "SECRET[/KEY]", "The Secret with the CA certificates of --store."),
     (
+        ("--encryption-secret",),
+        "SECRET",
+        "The Secret with the encryption keys of --store, for a restore. Default: the cluster's.",
+    ),
+    (
         ("-f", "--filename"),
         "FILE",
         "A FaunaCluster manifest to take the store, the image and the rest of the spec from.",
@@ -63,11 +68,14 @@ class StoreOptions:
     endpoint_ca: str = ""
     filename: str = ""
     image: str = ""
+    encryption_secret: str = ""
 
     def __post_init__(self) -> None:
         """Raise `click.UsageError` for invalid options, before anything is read."""
         if (self.credentials or self.endpoint_ca) and not self.store:
             raise click.UsageError("--credentials and --endpoint-ca require --store")
+        if self.encryption_secret and not self.store:
+            raise click.UsageError("--encryption-secret requires --store")
         if self.store:
             self._given_storage()
 
@@ -130,6 +138,8 @@ class StoreOptions:
         if self.endpoint_ca:
             secret, _, key = self.endpoint_ca.partition("/")
             fields["endpointCA"] = {"name": secret, "key": key or "ca.crt"}
+        if self.encryption_secret:
+            return {kind: fields, "encryption": {"secretName": self.encryption_secret}}
         return {kind: fields}
 
 

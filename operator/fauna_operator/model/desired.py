@@ -210,6 +210,7 @@ class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
     backup_id: str = msgspec.field(name="backupID", default="")
     cluster_name: str = ""
     incarnation: int = 0
+    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
     target_time: str = ""
     target_index: int | None = None
     timeout: str = "12h"

@@ -40,6 +40,8 @@ class ExternalBackup(msgspec.Struct, frozen=True, rename="camel", omit_defaults=
     backup_id: str = msgspec.field(name="backupID", default="")
     cluster_name: str = ""  # "name" or "namespace/name"
     incarnation: int = 0
+    # The digest that the manifest must have; "" accepts any.
+    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
 
 
 class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):

@@ -61,13 +61,20 @@ class VolumeStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
     sub_path: str = ""
 
 
+class Encryption(msgspec.Struct, frozen=True, rename="camel"):
+    """A Secret with the keys that `faunadb --encryption-key-dir` reads. The user manages it."""
+
+    secret_name: str
+
+
 class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A backup location. Exactly one field is set."""
+    """A backup location and its keys. Exactly one kind of store is set."""
 
     s3: S3Store | None = None
     pvc: VolumeStore | None = None
     gcs: GcsStore | None = None
     azure: AzureStore | None = None
+    encryption: Encryption | None = None
 
     @property
     def as_dict(self) -> dict[str, Any]:
@@ -75,20 +82,33 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         fields: dict[str, Any] = msgspec.to_builtins(self)
         return fields
 
+    @property
+    def without_keys(self) -> "BackupStore":
+        """Return the store for a pod that only lists or deletes, which needs no key."""
+        return msgspec.structs.replace(self, encryption=None)
+
+    def with_keys_of(self, default: "BackupStore | None") -> "BackupStore":
+        """Return this store, with the keys of a cluster's store unless it names its own.
+
+        A cluster that has keys thus never writes or restores a backup that is not authenticated.
+        """
+        if self.encryption is not None or default is None:
+            return self
+        return msgspec.structs.replace(self, encryption=default.encryption)
+
     def below(self, subpath: str) -> "BackupStore":
         """Return the store for a subfolder, or this one if it already ends with that folder.
 
         >>> BackupStore(s3=S3Store("b", prefix="a/")).below("c").below("c").location
         's3://b/a/c'
         """
-        ((kind, fields),) = self.as_dict.items()
+        ((kind, fields),) = self.without_keys.as_dict.items()
         key = "subPath" if kind == "pvc" else "prefix"
         path = fields.get(key, "").strip("/")
         if not subpath or path.rpartition("/")[2] == subpath:
             return self
-        return msgspec.convert(
-            {kind: {**fields, key: f"{path}/{subpath}".lstrip("/")}}, BackupStore
-        )
+        moved = {kind: {**fields, key: f"{path}/{subpath}".lstrip("/")}}
+        return msgspec.convert(moved, BackupStore).with_keys_of(self)
 
     @property
     def location(self) -> str:
@@ -112,10 +132,11 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
     def secret_names(self) -> tuple[str, ...]:
         """Return the names of the Secrets that a Job must mount."""
         cloud = self.s3 or self.gcs or self.azure
+        keys = (self.encryption.secret_name,) if self.encryption is not None else ()
         if cloud is None:
-            return ()
+            return keys
         ca_name = cloud.endpoint_ca.name if cloud.endpoint_ca is not None else ""
-        return tuple(name for name in (cloud.credentials.secret_name, ca_name) if name)
+        return tuple(name for name in (cloud.credentials.secret_name, ca_name, *keys) if name)
 
     @property
     def pvc_name(self) -> str:

@@ -45,7 +45,16 @@ PROTECTED_CONTAINER_FIELDS = (
     *("terminationMessagePath", "terminationMessagePolicy"),
 )
 PROBE_HANDLERS = ("exec", "grpc", "httpGet", "tcpSocket")
-PROTECTED_VOLUMES = ("data", "tls", "client-tls", "root", "store", "store-ca", "backups")
+PROTECTED_VOLUMES = (
+    "data",
+    "tls",
+    "client-tls",
+    "root",
+    "store",
+    "store-ca",
+    "backups",
+    "backup-keys",
+)
 REPLACEABLE_VOLUMES = ("tmp", "scratch")
 PROTECTED_DIRECTORIES = ("/var/lib/faunadb", "/etc/faunadb", "/backups")
 

@@ -21,7 +21,7 @@ Manifest = dict[str, Any]
 def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
     """Return a pod that runs `faunadb list-backups ARGUMENTS` on `spec.backup.storage`."""
     assert spec.backup.storage is not None, "the caller has found a store"
-    access = store_access(spec.backup.storage.as_dict, writes=False)
+    access = store_access(spec.backup.storage.without_keys.as_dict, writes=False)
     container = {
         "name": CONTAINER,
         "image": spec.image.reference,

@@ -121,6 +121,7 @@ def _source_flags(desired: Desired, source: ExternalBackup) -> list[str]:
         "--from-cluster-id": source.cluster_id,
         "--from-incarnation": source.incarnation,
         "--backup-id": source.backup_id,
+        "--manifest-sha256": source.manifest_sha256,
     }
     if not source.cluster_id:
         name = source.cluster_name.rpartition("/")[2] or desired.name
@@ -215,7 +216,8 @@ def _pod(
     desired: Desired, job_spec: RestoreJobSpec, arguments: dict[str, str], volume: Manifest
 ) -> Manifest:
     image, scheduling, source = desired.spec.image, desired.spec.scheduling, job_spec.source
-    access = store_access(source.storage.as_dict, writes=False)
+    storage = source.storage.with_keys_of(desired.spec.backup.storage)
+    access = store_access(storage.as_dict, writes=False)
     flags = [f"{flag}={value}" if value else flag for flag, value in arguments.items()]
     spec: Manifest = {
         "automountServiceAccountToken": False,

@@ -1,8 +1,8 @@
 """Translation of a `storage` block into the arguments, volumes and mounts of a Job.
 
-Credentials are mounted as files from a Secret, never passed as arguments or environment variables.
-A PVC is mounted at its root and `subPath` becomes part of the URL, so that directory need not exist
-yet.
+Credentials and encryption keys are mounted as files from Secrets, never passed as arguments or
+environment variables. A PVC is mounted at its root and `subPath` becomes part of the URL, so that
+directory need not exist yet.
 """
 
 from collections.abc import Mapping
@@ -13,6 +13,7 @@ Manifest = dict[str, Any]
 
 CREDENTIALS_DIR = "/etc/faunadb/store"
 CA_DIR = "/etc/faunadb/store-ca"
+KEYS_DIR = "/etc/faunadb/backup-keys"
 BACKUPS_DIR = "/backups"
 SCHEMES = {"s3": "s3", "gcs": "gs", "azure": "az"}
 
@@ -33,10 +34,17 @@ def store_access(storage: Mapping[str, Any], *, writes: bool) -> StoreAccess:
     >>> store_access({"s3": {"bucket": "b", "endpoint": "http://h:9000"}}, writes=False).arguments
     ('--store=s3://b?endpoint=http%3A%2F%2Fh%3A9000',)
     """
-    if "pvc" in storage:
-        return _volume(storage["pvc"], writes=writes)
-    ((kind, store),) = storage.items()
-    return _cloud(SCHEMES[kind], store)
+    (kind,) = storage.keys() - {"encryption"}
+    store = storage[kind]
+    access = _volume(store, writes=writes) if kind == "pvc" else _cloud(SCHEMES[kind], store)
+    if "encryption" not in storage:
+        return access
+    secret = {"secretName": storage["encryption"]["secretName"], "defaultMode": 0o440}
+    return StoreAccess(
+        (*access.arguments, f"--encryption-key-dir={KEYS_DIR}"),
+        (*access.volumes, {"name": "backup-keys", "secret": secret}),
+        (*access.mounts, {"name": "backup-keys", "mountPath": KEYS_DIR, "readOnly": True}),
+    )
 
 
 def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:

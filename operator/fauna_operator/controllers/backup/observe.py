@@ -129,6 +129,10 @@ async def _missing_dependency(
     storage = recorded or backup.spec.storage or (source.storage if source is not None else None)
     required = []
     if storage is not None:
+        if backup.deleted is not None:
+            storage = storage.without_keys
+        elif recorded is None and source is not None:
+            storage = storage.with_keys_of(source.storage)
         required += [("Secret", name) for name in storage.secret_names]
     if storage is not None and storage.pvc_name:
         required.append(("PersistentVolumeClaim", storage.pvc_name))

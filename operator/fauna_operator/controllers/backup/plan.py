@@ -50,7 +50,9 @@ class View:
         if cluster is None:
             return self.backup.spec.storage
         storage = self.backup.spec.storage or cluster.storage
-        return storage.below(cluster.subpath) if storage is not None else None
+        if storage is None:
+            return None
+        return storage.below(cluster.subpath).with_keys_of(cluster.storage)
 
     @property
     def owns_data(self) -> bool:

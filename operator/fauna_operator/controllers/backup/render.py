@@ -111,8 +111,9 @@ def _anti_affinity(cluster: str) -> Manifest:
 
 def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
+    config = PodConfig.from_record(backup.record)
     pod = _pod(
-        PodConfig.from_record(backup.record),
+        config._replace(storage=config.storage.without_keys),
         ["delete-backup", *_backup_id_args(backup)],
         [],
         [],

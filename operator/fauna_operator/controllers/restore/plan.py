@@ -195,7 +195,12 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
         return _update_status(request, now, phase=FAILED, message=why)
     storage = source.storage.below(result.get("subfolder", ""))
-    selected = ExternalBackup(storage, result["from_cluster_id"], result["backup_id"])
+    selected = ExternalBackup(
+        storage,
+        result["from_cluster_id"],
+        result["backup_id"],
+        manifest_sha256=source.manifest_sha256,
+    )
     return _update_status(
         request,
         now,
@@ -245,7 +250,9 @@ def _resolve_source(
         return Step(updated_restore_status(request, 0.0, phase=FAILED, message=message))
     if record.phase != BACKUP_COMPLETED or record.storage is None:
         return f"FaunaBackup {requested.backup_name} is {observed.backup.progress}"
-    return ExternalBackup(record.storage, record.cluster_id, record.backup_id)
+    return ExternalBackup(
+        record.storage, record.cluster_id, record.backup_id, manifest_sha256=record.manifest_sha256
+    )
 
 
 def _with_default_name(
@@ -445,6 +452,8 @@ def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
         "backupID": source.backup_id,
         "timeout": request.spec.timeout,
     }
+    if source.manifest_sha256:
+        restore["manifestSHA256"] = source.manifest_sha256
     if request.target_time:
         restore["targetTime"] = request.target_time
     if request.target_index is not None:

@@ -360,3 +360,12 @@ def test_manifest_is_plain_json(copy: Path, tmp_path: Path) -> None:
     make_backup(options(copy, tmp_path), context(objects))
     fields = json.loads((tmp_path / "store" / FOLDER / "manifest.json").read_text())
     assert isinstance(msgspec.convert(fields, Manifest), Manifest)
+
+
+def test_reported_digest_is_that_of_the_stored_manifest(copy: Path, tmp_path: Path) -> None:
+    """A repeated run, as for a FaunaBackup that is created again, reports the same digest."""
+    objects = FolderObjectStore(tmp_path / "store")
+
+    for _ in range(2):
+        digest = make_backup(options(copy, tmp_path), context(objects))["manifest_sha256"]
+        assert find_manifest(objects, CLUSTER_ID, "b1", digest) is not None

@@ -395,6 +395,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
             restore.backup_id,
             restore.cluster_name,
             restore.incarnation,
+            restore.manifest_sha256,
         ),
         target_index=restore.target_index,
         target_time=restore.target_time,
