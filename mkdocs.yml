@@ -62,6 +62,7 @@ nav:
           - how-to/kubectl-plugin.md
           - how-to/gitops.md
           - how-to/monitor.md
+          - how-to/audit.md
           - how-to/troubleshoot.md
       - Back up and recover:
           - how-to/backup.md

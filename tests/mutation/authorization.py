@@ -7,7 +7,24 @@ RANDOM = (
     "tests/unit/faunadb/fql/test_non_interference.py::test_hidden_documents_do_not_affect_responses"
 )
 
+AUDIT = "tests/unit/faunadb/node/test_audit.py"
+
 MUTATIONS = (
+    Mutation(
+        name="followers write audit entries too",
+        file="node/member.py",
+        old="        if self.core.role is Role.LEADER:\n            for entry in audited",
+        new="        if True:\n            for entry in audited",
+        test=f"{AUDIT}::test_retried_change_is_reported_once_with_its_origin",
+    ),
+    Mutation(
+        name="correct password is not delayed, which reveals the wrong ones early",
+        file="api/auth/failures.py",
+        old="            delay_s = max(delay_s, wait_s)\n",
+        new="            delay_s = max(delay_s, 0 if check.matched else wait_s)\n",
+        test="tests/unit/faunadb/api/auth/test_failures.py"
+        "::test_delay_does_not_reveal_the_result_early",
+    ),
     Mutation(
         name="read predicate judges the current version instead of the one that is read",
         file="fql/runtime/authorization.py",

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 from aiohttp import web
 
-from faunadb.api.ports import Administration, SnapshotStream
+from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
 from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
@@ -32,6 +32,8 @@ from faunadb.node.admin.models import (
 
 BODY_BYTES_MAX = 64 * 1024
 BODY_S = 30.0  # time to receive a request body
+AUDIT_REPEAT_S = 600.0
+_REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
 _ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log"})}  # GET paths by role
 _STATUS: dict[str, int] = {
@@ -65,7 +67,10 @@ class AdminServer:
         administration: Administration,
         cluster_id: str,
         connections_max: int = INTERNAL_CONNECTIONS_MAX,
+        audit: Audit = no_audit,
     ) -> None:
+        self._write_audit = audit
+        self._audited_s: dict[str, float] = {}  # when each recent `_REPEATED` entry was written
         self._administration, self._cluster_id = administration, cluster_id
         self._limits = HttpLimits(connections_max)
         self._listener: HttpListener | None = None
@@ -129,41 +134,87 @@ class AdminServer:
             if request.method != "GET" or request.path not in _ALLOWED.get(role, ()):
                 raise _RoleForbidden(role)
 
+    def _auditor(self, request: web.Request) -> Callable[..., None]:
+        """Return a function that audits an action. Call this before the client can disconnect."""
+        certificate = request.get_extra_info("peercert") or {}
+        subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
+        name, serial = subject.get("commonName"), certificate.get("serialNumber")
+        actor = {"type": "certificate", "name": name, "serial": serial}
+        origin: dict[str, object] = {"actor": actor, "source": request.remote}
+
+        def audit(action: str, **fields: object) -> None:
+            if action not in _REPEATED or self._is_first_in_interval(f"{action} {origin}"):
+                given = {key: value for key, value in fields.items() if value is not None}
+                self._write_audit(action, given | origin)
+
+        return audit
+
+    def _is_first_in_interval(self, key: str) -> bool:
+        now_s = monotonic()
+        recent = {
+            key: at_s for key, at_s in self._audited_s.items() if now_s < at_s + AUDIT_REPEAT_S
+        }
+        self._audited_s = {key: now_s, **recent}
+        return key not in recent
+
     # ------------------------------------------------------------ handlers
 
     async def _cluster(self, _: web.Request) -> web.Response:
         return _json_response(await self._administration.cluster())
 
     async def _init(self, request: web.Request) -> web.Response:
-        return _json_response(
-            await self._administration.init(await _read_body(request, InitRequest))
-        )
+        audit = self._auditor(request)
+        report = await self._administration.init(await _read_body(request, InitRequest))
+        audit("cluster.init")
+        return _json_response(report)
 
     async def _open(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
         await self._administration.open(await _read_body(request, OpenRequest))
+        audit("cluster.open")
         return _json_response({"open": True})
 
     async def _membership(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
         body = await _read_body(request, MembershipRequest)
         _check_membership(body)
-        return _json_response({"configuration": await self._administration.membership(body)})
+        fields = {"member": body.member.id, "name": body.member.name, "outgoing": body.outgoing}
+        try:
+            configuration = await self._administration.membership(body)
+        except AdminError as error:
+            if error.code == "outcome_unknown":
+                audit("member.outcome_unknown", operation=body.op, **fields)
+            raise
+        audit(f"member.{body.op}", **fields)
+        return _json_response({"configuration": configuration})
 
     async def _transfer(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
         body = await _read_body(request, TransferLeaderRequest)
-        return _json_response({"leader": await self._administration.transfer(body)})
+        leader = await self._administration.transfer(body)
+        audit("cluster.transfer_leadership", leader=leader.id)
+        return _json_response({"leader": leader})
 
     async def _confirm_clock(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
         await _read_body(request, ConfirmClockRequest)
-        return _json_response({"clock": await self._administration.confirm_clock()})
+        clock = await self._administration.confirm_clock()
+        audit("cluster.confirm_clock")
+        return _json_response({"clock": clock})
 
-    async def _drain(self, _: web.Request) -> web.Response:
+    async def _drain(self, request: web.Request) -> web.Response:
         self._administration.drain()
+        self._auditor(request)("member.drain")
         return _json_response({})
 
     async def _compaction(self, request: web.Request) -> web.Response:
-        return _json_response(self._administration.compaction(start=request.method == "POST"))
+        report = self._administration.compaction(start=request.method == "POST")
+        if request.method == "POST":
+            self._auditor(request)("state.compact")
+        return _json_response(report)
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
+        audit = self._auditor(request)
         offset, digest = _parse_range(request)
         fresh = _parse_fresh(request)
         if fresh and digest is not None:
@@ -174,6 +225,7 @@ class AdminServer:
         )
         response.content_length = stream.size_bytes - offset
         try:
+            audit("snapshot.download", index=stream.index, digest=stream.digest, offset=offset)
             await response.prepare(request)
             async with aclosing(stream.chunks) as chunks:
                 async for chunk in chunks:
@@ -184,7 +236,9 @@ class AdminServer:
         return response
 
     async def _log(self, request: web.Request) -> web.StreamResponse:
-        stream = await self._administration.log(_parse_start_index(request))
+        audit, start = self._auditor(request), _parse_start_index(request)
+        stream = await self._administration.log(start)
+        audit("log.download", index=start)
         headers = {
             "content-type": "application/octet-stream",
             "x-fauna-incarnation": str(stream.incarnation),

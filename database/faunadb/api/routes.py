@@ -163,7 +163,8 @@ class Routes:
         except (FaunaError, SchemaRequestError) as error:
             respond(schema_error_response(error))
             return
-        query, colors = Query(b"", caller=caller, schema=schema_request), wants_colors(query_string)
+        query = Query(b"", caller=caller, schema=schema_request, source=request.source)
+        colors = wants_colors(query_string)
 
         def reply(outcome: Outcome) -> None:
             respond(schema_response(schema_request, outcome, colors=colors))
@@ -241,6 +242,7 @@ class Routes:
             attempt=options.attempt,
             hints=options.hints,
             typecheck_unspecified=options.typecheck is None,
+            source=source,
         )
         request.cancel = self._database.submit(query, reply)
 

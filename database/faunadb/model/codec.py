@@ -153,6 +153,15 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     response_digest: bytes = b""
 
 
+class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):
+    """A transaction that changes the catalog. `audit` is an `AuditRecord` in MessagePack.
+
+    It has a tag of its own, so that `is_audited` need not decode the other transactions.
+    """
+
+    audit: bytes = b""
+
+
 class RaiseCeiling(msgspec.Struct, frozen=True, tag=2, array_like=True):
     """A command that allows the leader to issue read timestamps up to `ceiling` (safety rule 9)."""
 
@@ -205,6 +214,7 @@ class RaiseFeatureLevel(msgspec.Struct, frozen=True, tag=8, array_like=True):
 
 Payload = (
     Transaction
+    | AuditedTransaction
     | RaiseCeiling
     | RemoveVersions
     | HashPoint
@@ -214,6 +224,7 @@ Payload = (
     | RaiseFeatureLevel
 )
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
+_AUDITED_TAG = AuditedTransaction.__struct_config__.tag
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
 
@@ -231,3 +242,14 @@ def decode_payload(data: bytes | memoryview) -> Payload:
         return _payload_decoder.decode(data[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode payload: {error}") from error
+
+
+def is_audited(data: bytes | memoryview) -> bool:
+    """Return whether an encoded payload is an `AuditedTransaction`."""
+    return data[2] == _AUDITED_TAG  # after the format version and the array's header
+
+
+def decode_audit(data: bytes | memoryview) -> tuple[int, bytes]:
+    """Return `ts` and `audit` of an encoded `AuditedTransaction`, without decoding its writes."""
+    fields = msgspec.msgpack.decode(data[1:], type=list[msgspec.Raw])
+    return msgspec.msgpack.decode(fields[1]), msgspec.msgpack.decode(fields[-1])

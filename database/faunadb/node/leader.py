@@ -39,6 +39,7 @@ from faunadb.errors import (
 )
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
+    AuditedTransaction,
     LeaseWorker,
     Payload,
     QueryResponse,
@@ -649,16 +650,9 @@ class Leader:
         stored_response, digest = (
             (None, b"") if query.request is None else response_to_store(response, evaluated.effects)
         )
-        index = self.propose(
-            Transaction(
-                ts=ts,
-                ceiling=self._ceiling_us,
-                writes=writes,
-                request=query.request,
-                response=stored_response,
-                response_digest=digest,
-            )
-        )
+        fields = ts, self._ceiling_us, writes, query.request, stored_response, digest
+        audit = evaluated.effects.audit
+        index = self.propose(AuditedTransaction(*fields, audit) if audit else Transaction(*fields))
         share = _share(query, evaluated)
         self._backlog_shares.take(*share)
         if writes and evaluated.effects.quotas:

@@ -19,6 +19,7 @@ from typing import Protocol
 
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
 from faunadb.model.codec import EnableWrites, HashPoint, RaiseFeatureLevel
+from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk, append_cost
 from faunadb.node.cluster.feature_level import FeatureLevels
@@ -243,6 +244,7 @@ class Member:
         process: bytes,
         saved_time: SteadyTime | None = None,
     ) -> None:
+        self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
         self.router = Router(self, clock, random, state.run_queue.run)
@@ -506,6 +508,9 @@ class Member:
         return self.leadership.take_payloads() if self.leadership is not None else []
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
+        if self.core.role is Role.LEADER:
+            for entry in audited(entries):
+                self.on_audited(entry)
         self.state.apply(entries)
         self._snapshot_scheduler.record_applied(sum(len(entry.raw) for entry in entries))
         leadership = self.leadership

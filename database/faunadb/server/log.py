@@ -48,9 +48,9 @@ class Logger:
         """Write an entry of the audit log (`docs/how-to/audit.md`), whatever `level_min` is."""
         if not self._json:  # Clients choose some of the values, which must not forge a line.
             fields = {key: json.dumps(value) for key, value in fields.items()}
-        self._write("audit", "info", {"action": action, **fields})
+        self._write("audit", "notice", {"action": action, **fields})
 
-    def _write(self, event: str, level: Level, fields: dict[str, object]) -> None:
+    def _write(self, event: str, level: str, fields: dict[str, object]) -> None:
         now = time.time()
         if self._json:
             record = {"time": round(now, 3), "level": level, "logger": self._name, "event": event}

@@ -41,6 +41,7 @@ from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
+from faunadb.server.audit_log import AuditWriter
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.collation_check import CollationCheck
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
@@ -129,6 +130,8 @@ class RunningMember:
             process=process,
             saved_time=self._time_keeper.load(),
         )
+        self._audit_writer = AuditWriter(logger.audit)
+        member.on_audited = self._audit_writer.committed
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time)
 
@@ -204,6 +207,7 @@ class RunningMember:
     def close(self) -> None:
         """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
         self.node.stop()
+        self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()
         self._flusher.stop()

@@ -92,7 +92,10 @@ class MemberServer:
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(startup, self._context, http_state, self._drainer)
         self._admin_server = AdminServer(
-            self._admin_service, settings.cluster_id.hex(), self._internal_connections_max
+            self._admin_service,
+            settings.cluster_id.hex(),
+            self._internal_connections_max,
+            self._log.audit,
         )
         self._stopped = asyncio.Event()
 

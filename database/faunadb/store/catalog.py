@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
 from faunadb.errors import QueryError
+from faunadb.model.audit import Change
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
@@ -25,6 +26,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time
 from faunadb.store.buffer import Buffer
+from faunadb.store.catalog_changes import AUDITED, catalog_changes
 from faunadb.store.catalog_writes import free_definition_id, free_index_id, prepare_collection
 from faunadb.store.databases import record_ancestors
 from faunadb.store.document_writes import WrittenDocument, encode_document
@@ -98,6 +100,7 @@ class CatalogWriter(Generic[ViewT]):
         if a migration would leave a unique constraint without a complete index.
         """
         view, buffer = self._view, self._buffer
+        buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
             data = prepare_collection(
                 buffer, self._compute, doc_id, data, steps, staging=buffer.is_staging
@@ -114,10 +117,15 @@ class CatalogWriter(Generic[ViewT]):
 
     def delete_definition(self, coll: int, doc_id: int) -> None:
         """Delete a definition or secret from the system collection `coll`."""
+        self._buffer.is_audited |= coll in AUDITED
         if coll in SYSTEM_INDEXED:
             self._view.delete(SYSTEM_INDEXED[coll], doc_id)
         else:
             self._write_definition(coll, doc_id, None)
+
+    def changes(self) -> tuple[Change, ...]:
+        """Return the changes so far that belong in the audit log."""
+        return tuple(catalog_changes(self._buffer, self._written))
 
     def next_definition_id(self, coll: int) -> int:
         """Return the lowest ID that no current or former definition in `coll` has used."""

@@ -49,6 +49,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `stored_bytes` is the approximate space that the writes take in the state file.
     - `quotas` are the (database, bytes) storage quotas that the writes count against.
     - `may_write` is False if the query is a retry and its caller has no privilege to write.
+    - `audit` is the encoded `AuditRecord` of a query that changes the catalog.
     """
 
     base: tuple[int, int]
@@ -64,6 +65,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     stored_bytes: int = 0
     quotas: tuple[tuple[int, int], ...] = ()
     may_write: bool = True
+    audit: bytes = b""
 
     @property
     def read_only(self) -> bool:

@@ -396,6 +396,11 @@ class QueryView:
 
     # ------------------------------------------------------------ results
 
+    @property
+    def is_audited(self) -> bool:
+        """Whether the query has written a definition or a key."""
+        return self._buffer.is_audited
+
     def reads(self) -> ReadSet:
         """Return the read set so far, including the consumed part of unfinished scans."""
         return self._buffer.reads()

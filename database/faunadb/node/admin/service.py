@@ -233,6 +233,8 @@ class MemberAdmin:
         except TimeoutError:
             raise AdminError("outcome_unknown", _NOT_COMMITTED) from None
         report = self._configuration(member)
+        if response.error and member.leadership is None:
+            raise AdminError("outcome_unknown", response.error)
         if response.error:
             stale = response.at != expected_id
             code: AdminErrorCode = "configuration_changed" if stale else "change_refused"

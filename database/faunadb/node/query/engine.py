@@ -37,6 +37,7 @@ from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_di
 from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
+from faunadb.node.query.audit_record import with_audit_record
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
@@ -255,6 +256,8 @@ class QueryEngine:
         response, used = self.execute(query, view, budget)
         try:
             effects = used.effects(base, term)
+            if used.is_audited and response.http_status == 200:
+                effects = with_audit_record(effects, query, used)
             if query.caller.ignores_limits:
                 effects = msgspec.structs.replace(effects, quotas=())
             if query.attempt > 1 and effects.read_only and not self._may_write(query, view, budget):

@@ -58,6 +58,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     # own, so it can cause no log entry. Its `txn_ts` must not reach a client.
     is_probe: bool = False
     tenant: Tenant = ROOT_TENANT  # set by the member that received the request
+    source: str = ""  # the client's IP address, for the audit log
 
 
 class NotReadOnly(Exception):

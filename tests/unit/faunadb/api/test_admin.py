@@ -133,7 +133,10 @@ class AdminFixture:
 
     def __init__(self, folder: Path) -> None:
         self.administration = FakeAdministration()
-        self._server = AdminServer(self.administration, CLUSTER)
+        self.audited: list[tuple[str, Any]] = []
+        self._server = AdminServer(
+            self.administration, CLUSTER, audit=lambda *entry: self.audited.append(entry)
+        )
         self._folder = folder
 
     async def start(self) -> None:
@@ -377,3 +380,25 @@ async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path
         assert (403, "role_forbidden") == (status, json.loads(body)["error"]["code"])
     assert request_count == len(admin.administration.requests)
     assert 200 == (await admin.call("GET", "/metrics", context=context))[0]
+
+
+async def test_downloads_and_membership_changes_are_audited(admin: AdminFixture) -> None:
+    body = {"op": "remove", "member": {"id": 3}, "if": {"incarnation": 1, "term": 1, "index": 1}}
+    for path in ("/cluster", "/snapshot", "/snapshot", "/log?from=1", "/log?from=4"):
+        await admin.call("GET", path)
+    await admin.call("POST", "/cluster/membership", body)
+    for error in (AdminError("change_refused", "no"), AdminError("outcome_unknown", "maybe")):
+        admin.administration.error = error
+        await admin.call("POST", "/cluster/membership", body)
+        await admin.call("GET", "/snapshot")
+
+    assert [
+        "snapshot.download",
+        "snapshot.download",
+        "log.download",
+        "member.remove",
+        "member.outcome_unknown",
+    ] == [action for action, _ in admin.audited]
+    for _, fields in admin.audited:
+        assert ("operator", "127.0.0.1") == (fields["actor"]["name"], fields["source"])
+        assert fields["actor"]["serial"]

@@ -1,0 +1,39 @@
+"""The audit record that a transaction carries in its log entry if it changes the catalog.
+
+Invariants: a record holds only names and IDs. It never holds a secret, a hash of one, the text of a
+query or the `data` of a definition.
+"""
+
+import msgspec
+
+
+class Actor(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The authenticated caller. `type` is "root", "key", "token" or "jwt"."""
+
+    type: str
+    id: str = ""  # of the key or token
+    role: str = ""  # of the key
+    scope: str = ""  # the role or document that a scoped secret requested
+    identity: str = ""  # the token's document, as "Collection/ID"
+    issuer: str = ""
+    subject: str = ""
+
+
+class Change(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The net change of one definition or key. Fields that do not apply are empty."""
+
+    action: str  # for example "role.update"
+    name: str  # for a key, its ID
+    previous_name: str = ""
+    fields: tuple[str, ...] = ()  # the top-level fields that an update changed
+    role: str = ""  # of a key or function
+    key_database: str = ""  # the child database that a key grants access to
+
+
+class AuditRecord(msgspec.Struct, frozen=True):
+    """The changes in the database with the path `database`, requested from the IP `source`."""
+
+    actor: Actor
+    source: str
+    database: str
+    changes: tuple[Change, ...]

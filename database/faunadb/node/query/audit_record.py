@@ -1,0 +1,58 @@
+"""The construction of the audit record for a query that has changed the catalog."""
+
+import msgspec
+
+from faunadb.errors import InvalidRequest
+from faunadb.fql.auth.access_providers import jwt_payload
+from faunadb.model.audit import Actor, AuditRecord
+from faunadb.model.schema import SystemCollection, database_path
+from faunadb.model.values import Ref, replace_surrogates
+from faunadb.node.query.request import Caller, Query
+from faunadb.store.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
+from faunadb.store.effects import Effects
+from faunadb.store.transaction import QueryView
+
+CLAIM_CHARACTERS_MAX = 256
+
+
+def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effects:
+    """Add the record of the changes in `view` to its effects, unless they cancel out.
+
+    Raises `InvalidRequest` if the record does not fit in the transaction's log entry.
+    """
+    changes = view.catalog.changes()
+    if not changes:
+        return effects
+    actor, database = _actor(query.caller, view), database_path(view.ancestors)
+    record = msgspec.msgpack.encode(AuditRecord(actor, query.source, database, changes))
+    pairs_count = len(effects.writes) + len(effects.deferred)
+    size_bytes = view.bytes_written + PAIR_BYTES * pairs_count + len(record)
+    if size_bytes > TRANSACTION_BYTES_MAX:
+        raise InvalidRequest(
+            f"The transaction has {size_bytes} bytes with its audit record, and the limit is "
+            f"{TRANSACTION_BYTES_MAX} bytes. Split it into smaller transactions."
+        )
+    return msgspec.structs.replace(effects, audit=record)
+
+
+def _actor(caller: Caller, view: QueryView) -> Actor:
+    claim = caller.claim
+    if claim is None:
+        return Actor("root", scope="" if caller.role == "admin" else caller.role)
+    if claim.kind == "jwt":
+        claims = jwt_payload(claim) or {}
+        return Actor("jwt", issuer=_text(claims.get("iss")), subject=_text(claims.get("sub")))
+    coll = SystemCollection.KEY if claim.kind == "key" else SystemCollection.TOKEN
+    # Without the query's writes, which may have changed or deleted its own secret.
+    secret = view.at(view.snapshot_ts).secret(claim.database, coll, claim.id)
+    assert secret is not None, "the caller was authenticated in this snapshot"
+    if claim.kind == "key":
+        return Actor("key", str(claim.id), str(secret.data["role"]), caller.requested_role)
+    owner = secret.data["document"]
+    assert isinstance(owner, Ref), "a token always refers to an identity document"
+    identity = f"{view.schema.collections[owner.coll].name}/{owner.id}"
+    return Actor("token", str(claim.id), identity=identity)
+
+
+def _text(claim: object) -> str:
+    return "" if claim is None else replace_surrogates(str(claim)[:CLAIM_CHARACTERS_MAX])

@@ -1,0 +1,230 @@
+"""Tests of the audit entries of transactions, on a cluster of three members."""
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from faunadb.errors import InvalidRequest
+from faunadb.fql.auth.access_providers import jwt_secret_claim
+from faunadb.fql.auth.credentials import decode_secret
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.node.audit import audit_entries
+from faunadb.node.query import audit_record
+from faunadb.node.query.request import Caller, Query
+from faunadb.raft.entries import Entry
+from faunadb.server import audit_log
+from faunadb.server.log import Logger
+from support.node.cluster import Cluster, query
+from support.node.helpers import request, statuses, value
+
+
+class Audited:
+    """A cluster whose members all append to `entries`. Queries go through a follower."""
+
+    def __init__(self) -> None:
+        self.cluster = Cluster(3)
+        self.leader = self.cluster.elect()
+        self.entries: list[Entry] = []
+        for host in self.cluster.hosts:
+            host.member.on_audited = self.entries.append
+
+    def submit(self, submitted: Query) -> Any:
+        outcomes = self.cluster.others(self.leader)[0].submit(submitted)
+        self.cluster.pump()
+        while self.leader.workers.jobs:
+            self.leader.workers.evaluate()()
+            self.cluster.pump()
+        return outcomes[0]
+
+    def run(self, text: str, **options: Any) -> Any:
+        outcome = self.submit(query(text, **options))
+        assert [200] == statuses([outcome]), outcome
+        return value(outcome)
+
+    def take(self) -> list[dict[str, Any]]:
+        lines = [line for entry in self.entries for line in audit_entries(entry)]
+        self.entries.clear()
+        return [{"action": action, **fields} for action, fields in lines]
+
+    def take_names(self) -> list[str]:
+        return sorted(f"{line['action']} {line.get('name', '')}".strip() for line in self.take())
+
+
+@pytest.fixture
+def audited() -> Audited:
+    return Audited()
+
+
+def caller(secret: str) -> Caller:
+    return Caller("", claim=decode_secret(secret))
+
+
+def test_retried_change_is_reported_once_with_its_origin(audited: Audited) -> None:
+    options = {"request": request(audited.leader), "source": "10.0.0.9"}
+    first = audited.submit(query("Role.create({ name: 'r' }); null", **options))
+    audited.run("Role.create({ name: 'r' }); null", attempt=2, **options)
+
+    assert [
+        {
+            "action": "role.create",
+            "database": "/",
+            "name": "r",
+            "actor": {"type": "root"},
+            "source": "10.0.0.9",
+            "id": f"{first.txn_ts}-0",
+        }
+    ] == audited.take()
+
+
+def test_only_committed_catalog_changes_are_reported(audited: Audited) -> None:
+    audited.run("Collection.create({ name: 'A' })")
+    assert ["collection.create A"] == audited.take_names()
+
+    aborted = query("Key.create({ role: 'admin' }); abort(0)", attempt=2)
+    assert [400] == statuses([audited.submit(aborted)])
+    audited.run("Key.create({ role: 'admin' }).delete(); Token.create({ document: A.create({}) })")
+
+    assert [] == audited.take()
+
+
+def test_indirect_changes_are_reported_without_secrets(audited: Audited) -> None:
+    audited.run("Database.create({ name: 'shop' })")
+    key = audited.run("Key.create({ role: 'admin', database: 'shop', data: { note: 'private' } })")
+    shop = caller(key["secret"])
+    audited.run("Role.create({ name: 'old' })", caller=shop)
+    inner = audited.run("Key.create({ role: 'old' }).id", caller=shop)
+    audited.run("Role.byName('old')!.update({ name: 'new' })", caller=shop)
+    audited.run("Database.byName('shop')!.delete()")
+
+    lines = audited.take()
+    assert [
+        ("database.create", "/", "shop"),
+        ("key.create", "/", key["id"]),
+        ("role.create", "/shop", "old"),
+        ("key.create", "/shop", inner),
+        ("role.update", "/shop", "new"),
+        ("key.update", "/shop", inner),
+        ("key.delete", "/", key["id"]),
+        ("database.delete", "/", "shop"),
+    ] == [(line["action"], line["database"], line["name"]) for line in lines]
+    assert ("admin", "shop") == (lines[1]["role"], lines[1]["key_database"])
+    assert ("old", ("name",)) == (lines[4]["previous_name"], lines[4]["fields"])
+    assert {"type": "key", "id": key["id"], "role": "admin"} == lines[4]["actor"]
+    assert key["secret"] not in str(lines)
+    assert "private" not in str(lines)
+
+
+def test_actor_of_a_function_is_its_caller_even_if_it_deletes_its_token(audited: Audited) -> None:
+    audited.run("""Collection.create({ name: 'User' })
+        Function.create({ name: 'mint', role: 'admin', body: '() => Key.create({role: "server"})' })
+        Role.create({ name: 'user', membership: { resource: 'User' },
+          privileges: { resource: 'mint', actions: { call: true } } })""")
+    token = audited.run("Token.create({ document: User.create({ id: 7 }) })")
+    audited.take()
+
+    audited.run("mint(); Query.token()!.delete(); null", caller=caller(token["secret"]))
+
+    (line,) = audited.take()
+    assert {"type": "token", "id": token["id"], "identity": "User/7"} == line["actor"]
+
+
+def test_actor_of_a_jwt_is_its_issuer_and_subject(audited: Audited) -> None:
+    audience = audited.run("""
+        Role.create({ name: 'r', privileges: { resource: 'Key', actions: { create: true } } })
+        AccessProvider.create({ name: 'p', issuer: 'https://id', jwks_uri: 'https://id/keys',
+          roles: 'r' }).audience""")
+    assert ["access_provider.create p", "role.create r"] == audited.take_names()
+    payload = json.dumps({"iss": "https://id", "aud": audience, "exp": 2**40, "sub": "ada"})
+    claim = jwt_secret_claim(payload.encode(), "https://id/keys", 0)
+
+    audited.run("Key.create({ role: 'r' }); null", caller=Caller("", claim=claim))
+
+    assert {"type": "jwt", "issuer": "https://id", "subject": "ada"} == audited.take()[0]["actor"]
+
+
+def test_schema_api_is_reported(audited: Audited) -> None:
+    def send(action: str, text: str = "", *, staged: bool = False) -> list[str]:
+        files = (("main.fsl", text),) if text else ()
+        outcome = audited.submit(Query(b"", schema=SchemaRequest(action, files, staged=staged)))
+        assert [200] == statuses([outcome]), outcome
+        return audited.take_names()
+
+    changed = "collection A { index byN { terms [.n] } }\nrole r {}"
+    assert ["collection.create A", "schema_file.create main.fsl"] == send(
+        "update", "collection A {}"
+    )
+    assert [] == send("update", "collection A {}")
+    assert ["staged_schema.create"] == send("update", changed, staged=True)
+    assert [
+        "collection.update A",
+        "role.create r",
+        "schema_file.update main.fsl",
+        "staged_schema.delete",
+    ] == send("commit")
+
+
+def test_next_leader_reports_a_change_that_it_commits(audited: Audited) -> None:
+    cluster, old = audited.cluster, audited.leader
+    old.submit(query("Key.create({ role: 'admin' })", source="10.0.0.9"))
+    old.member.flush_batch()
+    for host in cluster.others(old):
+        host.deliver()
+    cluster.isolate(old)
+    old.submit(query("Key.create({ role: 'server' })"))  # never commits
+    cluster.pump()
+    assert [] == audited.entries
+
+    old.member.router.close()
+    cluster.elect(after=old)
+    cluster.heal()
+    cluster.tick(50)
+
+    assert [("admin", "10.0.0.9")] == [(line["role"], line["source"]) for line in audited.take()]
+
+
+def test_transfer_of_leadership_does_not_repeat_an_entry(audited: Audited) -> None:
+    audited.run("Key.create({ role: 'admin' })")
+    audited.leader.member.transfer_leadership()
+    audited.cluster.elect(after=audited.leader)
+
+    assert 1 == len(audited.take())
+
+
+def test_record_counts_against_the_size_of_a_transaction(
+    audited: Audited, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(audit_record, "TRANSACTION_BYTES_MAX", 100)
+
+    assert [InvalidRequest] == statuses([audited.submit(query("Key.create({ role: 'admin' })"))])
+
+
+def test_large_transaction_is_written_in_steps_and_in_order(
+    audited: Audited, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(audit_log, "STEP_LINES_MAX", 4)
+    audited.run("Array.sequence(0, 10).forEach(_ => Key.create({ role: 'server' }))")
+    audited.run("Role.create({ name: 'r' })")
+    actions: list[str] = []
+
+    async def write() -> None:
+        writer = audit_log.AuditWriter(lambda action, _: actions.append(action))
+        for entry in audited.entries:
+            writer.committed(entry)
+        assert 4 == len(actions)
+        await asyncio.sleep(0)
+        assert 8 == len(actions)
+        writer.close()
+
+    asyncio.run(write())
+    assert ["key.create"] * 10 + ["role.create"] == actions
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_entry_is_one_line_at_every_log_level(
+    log_format: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Logger(log_format, "m", "error").audit("schema_file.create", {"name": "a\nforged"})
+
+    assert 1 == len(capsys.readouterr().err.splitlines())
