@@ -43,7 +43,7 @@ elif args[0] == "get" and args[-1] == "wide":
     print(end="" if store.get("empty") else "NAME PHASE\\n")
 elif args[0] == "get":
     print(json.dumps({{"items": [v for k, v in store.items() if k.startswith(args[1] + "/")]}}))
-elif args[0] == "patch":
+elif args[:2] == ["patch", "--local"]:
     print(open(args[-1]).read())
 elif args[0] == "delete":
     pass
