@@ -59,6 +59,7 @@ nav:
           - how-to/networking.md
           - how-to/tune.md
           - how-to/tls.md
+          - how-to/restrict-operator.md
           - how-to/kubectl-plugin.md
           - how-to/gitops.md
           - how-to/monitor.md
@@ -121,6 +122,7 @@ nav:
       - explanation/time.md
       - explanation/authorization.md
       - explanation/failure-handling.md
+      - explanation/threat-model.md
       - explanation/untrusted-clients.md
       - explanation/encryption-at-rest.md
       - explanation/performance.md

@@ -99,7 +99,8 @@ spec:
                 storage:
                   description: >-
                     Where to store the backup. Set exactly one of `s3`, `gcs`, `azure` and `pvc`. If
-                    omitted, the cluster's `spec.backup.storage` is used.
+                    omitted, the cluster's `spec.backup.storage` is used. Any other storage requires
+                    `spec.backup.allowStorageOverride` in the cluster.
                   type: object
                   x-kubernetes-validations:
                     - rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)'

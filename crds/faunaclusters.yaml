@@ -1023,6 +1023,13 @@ spec:
                     - rule: '!has(self.autoRestore) || !self.autoRestore.enabled || has(self.storage)'
                       message: backup.autoRestore requires backup.storage
                   properties:
+                    allowStorageOverride:
+                      description: >-
+                        Let a FaunaBackup of this cluster name any other storage in its own
+                        `spec.storage`. Everyone who may create a FaunaBackup can then copy all data
+                        to a store of their choice.
+                      type: boolean
+                      default: false
                     autoRestore:
                       description: >-
                         Automatic recovery from `spec.backup.storage` after the loss of every

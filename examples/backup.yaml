@@ -1,24 +1,37 @@
-# One immediate backup and a nightly schedule for the cluster `orders`. The Secret `s3` must have the
-# keys access-key-id and secret-access-key. See docs/how-to/backup.md.
+# A cluster with a backup store, one immediate backup and a nightly schedule. The Secret `s3` must
+# have the keys access-key-id and secret-access-key. See docs/how-to/backup.md.
+apiVersion: fauna.dev/v1alpha1
+kind: FaunaCluster
+metadata:
+  name: invoices
+spec:
+  replicas: 1
+  storage:
+    size: 1Gi
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 512Mi}
+  backup:
+    storage:
+      s3:
+        bucket: backups
+        prefix: fauna
+        endpoint: http://minio.storage.svc:9000
+        forcePathStyle: true
+        credentials: {secretName: s3}
+---
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaBackup
 metadata:
-  name: orders-first
+  name: invoices-first
 spec:
-  clusterRef: {name: orders}
+  clusterRef: {name: invoices}
   verify: Restore
-  storage:
-    s3:
-      bucket: backups
-      prefix: fauna
-      endpoint: http://minio.storage.svc:9000
-      forcePathStyle: true
-      credentials: {secretName: s3}
 ---
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaScheduledBackup
 metadata:
-  name: orders-nightly
+  name: invoices-nightly
 spec:
   schedule: "0 3 * * *"
   timeZone: Europe/Zurich
@@ -27,11 +40,4 @@ spec:
     maxAge: 720h
   template:
     spec:
-      clusterRef: {name: orders}
-      storage:
-        s3:
-          bucket: backups
-          prefix: fauna
-          endpoint: http://minio.storage.svc:9000
-          forcePathStyle: true
-          credentials: {secretName: s3}
+      clusterRef: {name: invoices}

@@ -2,13 +2,13 @@
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaRestore
 metadata:
-  name: orders-copy
+  name: invoices-copy
 spec:
   source:
-    backupName: orders-first
+    backupName: invoices-first
   target:
     newCluster:
-      name: orders-copy
+      name: invoices-copy
       spec:
         replicas: 1
         storage: {size: 2Gi}

@@ -8,6 +8,8 @@ image:
 memberImage:
   repository: ""
   tag: ""
+allowedImages: []
+allowedEndpoints: []
 replicas: 2
 watchNamespaces: []
 watchAllNamespaces: false
@@ -15,6 +17,8 @@ crds:
   install: true
 rbac:
   nodes: true
+  userRoles: true
+  aggregateClusterRoles: false
 admissionPolicies:
   enabled: true
   protectClusters: true

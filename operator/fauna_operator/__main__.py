@@ -22,6 +22,7 @@ from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.render.restrictions import RESTRICTIONS
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
@@ -58,6 +59,18 @@ def main() -> None:
     help="Image of the FaunaClusters that do not set spec.image. The Helm chart sets this.",
 )
 @click.option(
+    "--allowed-image",
+    multiple=True,
+    metavar="PATTERN",
+    help="Image that pods may run besides --member-image. May be repeated. Default: any image.",
+)
+@click.option(
+    "--allowed-endpoint",
+    multiple=True,
+    metavar="PATTERN",
+    help="Endpoint that backup stores may have. May be repeated. Default: any endpoint.",
+)
+@click.option(
     "--health-port",
     default=8080,
     show_default=True,
@@ -72,6 +85,8 @@ def run(
     lease_namespace: str | None,
     lease_name: str,
     member_image: str,
+    allowed_image: tuple[str, ...],
+    allowed_endpoint: tuple[str, ...],
     health_port: int,
     log_format: str,
     verbose: bool,
@@ -88,6 +103,8 @@ def run(
         lease_name=lease_name,
         identity=identity(os.environ),
         member_image=member_image,
+        allowed_images=allowed_image,
+        allowed_endpoints=allowed_endpoint,
         health_port=health_port,
         log_format=log_format,
     )
@@ -96,6 +113,8 @@ def run(
         _exit("\n".join(problems), USAGE)
     _configure_logging(json=log_format == "json", verbose=verbose)
     DEFAULT_IMAGE.configure(member_image)
+    RESTRICTIONS.images = (member_image, *allowed_image) if allowed_image else ()
+    RESTRICTIONS.endpoints = allowed_endpoint
     run_program(run_operator(settings))
 
 

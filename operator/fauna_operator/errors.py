@@ -13,6 +13,8 @@ import re
 class OperatorError(Exception):
     """The base class of these errors. It is never raised directly."""
 
+    reason = "ReconcileFailed"  # of the condition that reports the error
+
 
 class Stale(OperatorError):
     """The object has changed or disappeared since it was observed (HTTP 404, 409, 410 or 412)."""
@@ -24,6 +26,18 @@ class Refused(OperatorError):
     def __init__(self, message: str, *, code: str = "") -> None:
         super().__init__(message)
         self.code = code
+
+
+class NameConflict(Refused):
+    """An object that does not belong to the resource has a name that the operator needs."""
+
+    reason = "NameConflict"
+
+
+class NotAllowed(Refused):
+    """The administrator does not allow an image or a store that the resource names."""
+
+    reason = "NotAllowed"
 
 
 class Unreachable(OperatorError):

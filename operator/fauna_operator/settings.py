@@ -18,6 +18,8 @@ class Settings:
     lease_name: str = "fauna-operator"
     identity: str = "fauna-operator"
     member_image: str = "faunadb:latest"
+    allowed_images: tuple[str, ...] = ()  # patterns; empty means all
+    allowed_endpoints: tuple[str, ...] = ()  # patterns; empty means all
     health_port: int = 8080
     log_format: str = "text"  # "text" or "json"
 
@@ -28,6 +30,16 @@ class Settings:
             problems.append(f"--log-format must be text or json, not {self.log_format!r}")
         if not re.fullmatch(r"[^@\s]+:[\w][\w.-]*", self.member_image):
             problems.append(f"--member-image must be repository:tag, not {self.member_image!r}")
+        problems += [
+            f"--allowed-endpoint must be like https://s3.example.com or s3://BUCKET, not {each!r}"
+            for each in self.allowed_endpoints
+            if not re.fullmatch(r"(https?|s3|gs|az)://\S+", each)
+        ]
+        problems += [
+            f"--allowed-image must be like registry.example.com/* or faunadb:*, not {each!r}"
+            for each in self.allowed_images
+            if not re.fullmatch(r"\S+", each)
+        ]
         if not 0 <= self.health_port <= 65535:
             problems.append(f"--health-port must be between 0 and 65535, not {self.health_port}")
         if self.kubeconfig is not None and not os.path.exists(self.kubeconfig):  # noqa: PTH110

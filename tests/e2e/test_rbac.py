@@ -178,6 +178,7 @@ def granted(release: Release) -> set[Permission]:
     return {
         (group, resource, verb)
         for role in roles
+        if "fauna.dev/user-role" not in role["metadata"].get("labels", {})  # bound to no account
         for rule in role["rules"]
         for group in rule["apiGroups"]
         for resource in rule["resources"]

@@ -73,11 +73,16 @@ class Scenario:
         self.member, self.kube = member, Kubernetes()
         self.database = f"shop{next(DATABASE_NUMBERS)}"
         status = {"clusterID": "ab", "incarnation": 1}
-        self.put("FaunaCluster", "orders", spec={"storage": {"size": "1Gi"}}, status=status)
-        self.put("Secret", "orders-root", data={"secret": b64encode(SECRET.encode()).decode()})
+        cluster = self.put(
+            "FaunaCluster", "orders", spec={"storage": {"size": "1Gi"}}, status=status
+        )
+        labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
+        data = {"secret": b64encode(SECRET.encode()).decode()}
+        self.put("Secret", "orders-root", data=data)["metadata"]["labels"] = labels
         ready = {"podIP": member.address.host, "conditions": [{"type": "Ready", "status": "True"}]}
         pod = self.put("Pod", "orders-1", status=ready)
-        pod["metadata"]["labels"] = {names.CLUSTER: "orders", names.ROLE: "leader"}
+        pod["metadata"]["labels"] = {**labels, names.MEMBER_ID: "1", names.ROLE: "leader"}
+        pod["metadata"]["ownerReferences"] = [{"uid": cluster["metadata"]["uid"]}]
         self.set_schema(SCHEMA)
         self.spec: Object = self.declare("shop")["spec"]
 

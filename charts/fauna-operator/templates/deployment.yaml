@@ -41,6 +41,12 @@ spec:
             - run
             - --log-format=json
             - --member-image={{ include "fauna-operator.memberImage" . }}
+            {{- range .Values.allowedImages }}
+            - {{ printf "--allowed-image=%s" . | quote }}
+            {{- end }}
+            {{- range .Values.allowedEndpoints }}
+            - {{ printf "--allowed-endpoint=%s" . | quote }}
+            {{- end }}
             - --lease-name={{ .Release.Name }}
             {{- range without (splitList "," (include "fauna-operator.namespaces" .)) "" }}
             - --namespace={{ . }}

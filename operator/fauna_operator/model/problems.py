@@ -27,6 +27,8 @@ PERSISTENT_REASONS = frozenset(
         "FailedCreate",
         "ImagePullBackOff",
         "InvalidImageName",
+        "NameConflict",
+        "NotAllowed",
         "RunContainerError",
     }
 )

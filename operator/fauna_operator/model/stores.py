@@ -160,6 +160,7 @@ class Backups(msgspec.Struct, frozen=True, rename="camel"):
     """The `spec.backup` block of a FaunaCluster."""
 
     storage: BackupStore | None = None  # the default for backups that specify no storage
+    allow_storage_override: bool = False  # whether a FaunaBackup may name any other storage
     archive: Archive = Archive()
     auto_restore: AutoRestore = AutoRestore()
 

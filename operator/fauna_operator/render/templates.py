@@ -12,6 +12,7 @@ import msgspec
 
 from fauna_operator.model import Desired, Spec, TemplateHistory
 from fauna_operator.render import names
+from fauna_operator.render.ownership import is_owned_by
 
 Manifest = dict[str, Any]
 
@@ -38,9 +39,11 @@ def template_config_map(desired: Desired, history: TemplateHistory) -> Manifest:
     }
 
 
-def parse_template_history(config_map: Manifest | None) -> TemplateHistory:
-    """Parse the ConfigMap. Returns an empty history if it is missing or malformed."""
-    data = (config_map or {}).get("data") or {}
+def parse_template_history(config_map: Manifest | None, desired: Desired) -> TemplateHistory:
+    """Parse the ConfigMap. Returns an empty history if it is missing, malformed or not owned."""
+    if config_map is None or not is_owned_by(config_map, desired.uid):
+        return TemplateHistory()
+    data = config_map.get("data") or {}
     try:
         spec = msgspec.json.decode(data.get("spec", ""), type=Spec)
     except msgspec.DecodeError:

@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import has_foreign_status
+from fauna_operator.runtime.guard import GuardedKubernetes
 
 Key = tuple[str, str]  # namespace, name
 
@@ -29,7 +30,7 @@ class Reconciler(ABC):
     """Moves one Kubernetes object towards its desired state, one step at a time."""
 
     def __init__(self, kube: Kubernetes, key: Key) -> None:
-        self._kube = kube
+        self._kube: Kubernetes = GuardedKubernetes(kube)
         self._key = self._namespace, self._name = key
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._last_plan: object = None

@@ -75,7 +75,7 @@ class ReconcileLoop:
         except OperatorError as error:
             error_type = type(error).__name__
             log.warning("%s: %s", self._name, error)
-            self._reconciler.on_error(Blocked("ReconcileFailed", str(error)))
+            self._reconciler.on_error(Blocked(error.reason, str(error)))
         except Exception as error:
             error_type = type(error).__name__
             log.exception("%s: reconcile failed with an internal error", self._name)

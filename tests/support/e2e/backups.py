@@ -53,7 +53,10 @@ class BackupEnv:
         return f"{API_PATH}/namespaces/{self.namespace}/{plural}" + (f"/{name}" if name else "")
 
     def backup(self, name: str, **spec: Any) -> None:
-        """Create a FaunaBackup of the database."""
+        """Create a FaunaBackup of the database, which is made to allow any `storage` in `spec`."""
+        if "storage" in spec:
+            allowed = {"backup": {"allowStorageOverride": True}}
+            self.cluster.api.merge(self.database.path, {"spec": allowed})
         self.cluster.api.create(
             self.path("faunabackups"),
             {

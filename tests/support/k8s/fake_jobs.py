@@ -22,6 +22,7 @@ from support.k8s.api_faults import FaultyApiServer
 NAMESPACE, CLUSTER = "default", "orders"
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 STORAGE = {"s3": {"bucket": "backups", "credentials": {"secretName": "s3"}}}
+LABELS = {names.CLUSTER: CLUSTER, names.MANAGED_BY: names.OPERATOR}
 PARTS = 3  # a backup pod writes this many parts, then the manifest
 
 
@@ -323,8 +324,8 @@ def new_environment() -> BackupEnvironment:
             },
         }
     )
-    for secret in ("s3", f"{CLUSTER}-backup-tls"):
-        env.put({"kind": "Secret", "metadata": {"name": secret}})
+    env.put({"kind": "Secret", "metadata": {"name": "s3"}})
+    env.put({"kind": "Secret", "metadata": {"name": f"{CLUSTER}-backup-tls", "labels": LABELS}})
     return env
 
 

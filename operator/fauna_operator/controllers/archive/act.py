@@ -11,6 +11,7 @@ from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCer
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Delete, Desired
 from fauna_operator.render import names
+from fauna_operator.render.ownership import belongs_to_cluster
 
 
 @dataclass
@@ -43,7 +44,7 @@ class Actor:
     async def _issue_certificate(self, action: IssueBackupCertificate) -> None:
         desired = self.desired
         stored = await self.kube.get("Secret", desired.namespace, f"{desired.name}-ca")
-        if stored is None:
+        if stored is None or not belongs_to_cluster(stored, desired.name):
             raise Stale(f"the CA Secret {desired.name}-ca no longer exists")
         ca = pki.KeyPair(secret_value(stored, "tls.crt"), secret_value(stored, "tls.key"))
         issued = pki.issue(ca, cluster_id=action.cluster_id, names=(), now=self.now, role=ROLE)

@@ -15,6 +15,7 @@ from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.model import Certificate, Desired
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.render import names
+from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
 async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Observation:
@@ -35,8 +36,8 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
     return Observation(
         source=source,
         desired=desired,
-        ca_fingerprint=_fingerprint(ca.result()),
-        certificate=_parse_certificate(tls.result()),
+        ca_fingerprint=_fingerprint(if_own(ca.result(), desired.name)),
+        certificate=_parse_certificate(if_own(tls.result(), desired.name)),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
@@ -63,10 +64,7 @@ def _parse_backup(item: Object) -> BackupSummary:
 
 def _if_owned(deployment: Object | None, desired: Desired) -> Object | None:
     """Return the Deployment if this cluster, identified by UID, owns it."""
-    if deployment is None:
-        return None
-    owners = deployment["metadata"].get("ownerReferences") or ()
-    return deployment if any(owner["uid"] == desired.uid for owner in owners) else None
+    return deployment if deployment is not None and is_owned_by(deployment, desired.uid) else None
 
 
 def _if_foreign(deployment: Object | None, desired: Desired) -> Object | None:
@@ -74,7 +72,7 @@ def _if_foreign(deployment: Object | None, desired: Desired) -> Object | None:
     if deployment is None or _if_owned(deployment, desired) is not None:
         return None
     metadata = deployment["metadata"]
-    is_archiver = (metadata.get("labels") or {}).get(names.COMPONENT) == "archive"
+    is_archiver = is_managed(deployment, names.COMPONENT, "archive")
     return deployment if is_archiver and "deletionTimestamp" not in metadata else None
 
 

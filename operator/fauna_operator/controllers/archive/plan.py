@@ -54,6 +54,7 @@ class Observation(msgspec.Struct, frozen=True):
     # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
     foreign_archiver: Manifest | None = None
     archiver_problem: Problem | None = None  # why the archiver is not running
+    certificate_problem: Problem | None = None  # why the certificate cannot be stored
     members_stopped: bool = False  # the cluster's Hibernated condition is true
 
     @property
@@ -133,6 +134,8 @@ def updated_status(
     if not observed.uses_backups:
         return None
     states = {BACKUP_HEALTHY: _backup_health(observed.backups)}
+    if problem := observed.certificate_problem:
+        states[BACKUP_HEALTHY] = "False", problem.reason, str(problem)
     if observed.archive_enabled and observed.members_stopped:
         states[ARCHIVE_HEALTHY] = "Unknown", "Hibernated", "archiving continues after hibernation"
     elif observed.archive_enabled:

@@ -9,7 +9,8 @@ import msgspec
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.act import Actor
 from fauna_operator.controllers.archive.observe import observe
-from fauna_operator.controllers.archive.plan import plan, updated_status
+from fauna_operator.controllers.archive.plan import IssueBackupCertificate, plan, updated_status
+from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired
 from fauna_operator.model.problems import Problem
@@ -25,7 +26,8 @@ ARCHIVING_S = 10.0  # the archiver's Deployment is not watched, so it has to be 
 class ArchiveReconciler(Reconciler):
     """Reconciles the backup-related objects of one FaunaCluster.
 
-    A rejected archiver is reported in the condition ArchiveHealthy. Other errors are only logged.
+    A rejected archiver is reported in the condition ArchiveHealthy, and a rejected certificate also
+    in BackupHealthy. Other errors are only logged.
     """
 
     def __init__(
@@ -65,15 +67,22 @@ class ArchiveReconciler(Reconciler):
             try:
                 await actor.perform(action)
             except Refused as refused:
-                if not observed.archive_enabled:
+                for_certificate = isinstance(action, IssueBackupCertificate)
+                if not observed.archive_enabled and not for_certificate:
                     raise
                 log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
-                problem = Problem(f"{desired.name}-archive", "CreateRefused", f"({refused})")
-                observed = msgspec.structs.replace(observed, archiver_problem=problem)
+                reason = "CreateRefused" if refused.code else refused.reason
+                name = tls_secret(desired.name) if for_certificate else f"{desired.name}-archive"
+                problem = Problem(name, reason, f"({refused})")
+                observed = msgspec.structs.replace(
+                    observed,
+                    archiver_problem=problem,
+                    certificate_problem=problem if for_certificate else None,
+                )
         status = updated_status(observed, resource.get("status") or {}, desired.generation, now)
         if status is not None:
             await actor.write_status(status)
         idle = not actions and status is None and not observed.archive_enabled
         if count is not None and idle:
             self._idle = count, now
-        return ARCHIVING_S if observed.archive_enabled else IDLE_S
+        return ARCHIVING_S if observed.archive_enabled or observed.certificate_problem else IDLE_S

@@ -116,6 +116,12 @@ class SavedRecord(msgspec.Struct, frozen=True):
         return saved if saved.name == metadata["name"] else None
 
 
+def _continues(saved: Record, stored: Record) -> bool:
+    """Return whether the annotation, which users can edit, names the data that the status names."""
+    fields = ("storage", "cluster_id", "backup_id")
+    return not stored.started_at or all(getattr(saved, f) == getattr(stored, f) for f in fields)
+
+
 def with_pod_settings(record: Record, source: "Record | SourceCluster") -> Record:
     """Return `record` with the fields that decide what its Jobs run taken from `source`.
 
@@ -157,7 +163,7 @@ class Backup(msgspec.Struct, frozen=True):
         record, ready = msgspec.convert(status, Record), find_condition(status, "Ready", "False")
         is_blocked = ready.get("reason", record.phase) != record.phase
         saved = SavedRecord.from_metadata(metadata)
-        if saved is not None and not record.completed_at:
+        if saved is not None and not record.completed_at and _continues(saved.record, record):
             record = with_pod_settings(saved.record, record)
         return cls(
             name=metadata["name"],
@@ -210,6 +216,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     hibernated: bool = False  # according to the spec
     hosts: tuple[str, ...] = ()  # the members' DNS names
     storage: BackupStore | None = None
+    allow_storage_override: bool = False
     subpath: str = ""  # the subfolder of any store that this cluster writes to
     image: str = ""
     image_pull_policy: str = ""

@@ -28,6 +28,12 @@ from fauna_operator.model.conditions import find_condition, has_foreign_status, 
 from fauna_operator.model.containers import termination
 from fauna_operator.render import names
 from fauna_operator.render.customize import pod_template, template_error
+from fauna_operator.render.ownership import (
+    belongs_to_cluster,
+    conflict_message,
+    is_managed,
+    is_owned_by,
+)
 
 
 async def observe(kube: Kubernetes, backup: Backup) -> Observation:
@@ -71,7 +77,7 @@ async def _diagnosed(
 
 def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:
     """Return the state of a Job and its pods, or None unless the UID `owner` owns the Job."""
-    if job is None or owner not in _owner_uids(job):
+    if job is None or not is_owned_by(job, owner):
         return None
     metadata, status = job["metadata"], job.get("status", {})
     own_pods, failed = job_pods(job, pods), find_condition(status, "Failed", "True")
@@ -110,6 +116,7 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
         hibernated=desired.spec.hibernated,
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
+        allow_storage_override=desired.spec.backup.allow_storage_override,
         subpath=status.get("backupSubpath", ""),
         image=image.reference,
         image_pull_policy=image.pull_policy,
@@ -136,12 +143,18 @@ async def _missing_dependency(
         required += [("Secret", name) for name in storage.secret_names]
     if storage is not None and storage.pvc_name:
         required.append(("PersistentVolumeClaim", storage.pvc_name))
-    if backup.deleted is None:
-        required.append(("Secret", tls_secret(backup.spec.cluster_ref.name)))
     for kind, name in required:
         if await kube.get(kind, namespace, name) is None:
             return f"{kind} {name} not found"
-    return ""
+    if backup.deleted is not None:
+        return ""
+    cluster = backup.spec.cluster_ref.name
+    name = tls_secret(cluster)
+    certificate = await kube.get("Secret", namespace, name)
+    if certificate is None:
+        return f"Secret {name} not found"
+    own = belongs_to_cluster(certificate, cluster)
+    return "" if own else conflict_message("Secret", name, cluster)
 
 
 async def _other_running_backups(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
@@ -197,7 +210,7 @@ async def _is_terminating(kube: Kubernetes, namespace: str) -> bool:
 def _count_active_pods(pods: list[Object]) -> int:
     """Count the pods that may still be writing backup data."""
     return sum(
-        pod["metadata"].get("labels", {}).get(names.COMPONENT) == "backup"
+        is_managed(pod, names.COMPONENT, "backup")
         and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
         and not termination(pod)
         for pod in pods
@@ -217,7 +230,3 @@ def _parse_termination_message(terminated: Mapping[str, Any]) -> Mapping[str, An
             "detail": f"exit code {terminated.get('exitCode')}",
         }
     return decoded
-
-
-def _owner_uids(item: Object) -> set[str]:
-    return {owner["uid"] for owner in item["metadata"].get("ownerReferences") or ()}

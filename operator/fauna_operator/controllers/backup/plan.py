@@ -30,6 +30,7 @@ from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.render.restrictions import RESTRICTIONS
 
 CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
 DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
@@ -55,6 +56,15 @@ class View:
         return storage.below(cluster.subpath).with_keys_of(cluster.storage)
 
     @property
+    def storage_is_allowed(self) -> bool:
+        """Whether the cluster exists and lets its backups go to `storage`."""
+        cluster = self.observed.cluster
+        if cluster is None:
+            return False
+        own = cluster.storage.below(cluster.subpath) if cluster.storage is not None else None
+        return cluster.allow_storage_override or self.storage == own
+
+    @property
     def owns_data(self) -> bool:
         """Whether the data may be deleted with this resource.
 
@@ -67,9 +77,10 @@ class View:
         return (
             cluster is not None
             and storage is not None
+            and self.storage_is_allowed
             and record.storage is not None
-            and (record.cluster_id, record.storage.location)
-            == (cluster.cluster_id, storage.location)
+            and (record.cluster_id, record.storage.without_keys)
+            == (cluster.cluster_id, storage.without_keys)
         )
 
     @property
@@ -146,7 +157,8 @@ def delete_data(view: View) -> RuleResult:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
     if job is None:
         backup, cluster = view.backup, view.observed.cluster
-        if not backup.record.image and cluster is not None:
+        image = backup.record.image
+        if cluster is not None and (not image or RESTRICTIONS.image_error(image, {})):
             backup = msgspec.structs.replace(
                 backup, record=with_pod_settings(backup.record, cluster)
             )
@@ -207,13 +219,22 @@ def _start_blocker(view: View) -> Blocked | None:
     if cluster is None:
         return _wait("NoCluster", f"FaunaCluster {name} not found")
     unavailable = not cluster.available and not view.backup.spec.allow_unhealthy_cluster
-    no_storage = f"no storage is configured: set spec.storage, or spec.backup.storage of {name}"
+    no_storage = f"no storage is configured: set spec.backup.storage of FaunaCluster {name}"
+    overridden = (
+        f"spec.storage is not the storage of FaunaCluster {name}; omit it, or set "
+        "spec.backup.allowStorageOverride in the FaunaCluster"
+    )
+    forbidden = RESTRICTIONS.store_error(view.storage) or RESTRICTIONS.image_error(
+        cluster.image, cluster.pod_template.get("spec", {})
+    )
     others = f"FaunaBackup {', '.join(view.observed.running_backups)} is running"
     reasons = (
         (cluster.hibernated, "ClusterHibernated", f"FaunaCluster {name} is hibernated; resume it"),
         (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
         (view.storage is None, "NoStorage", no_storage),
+        (not view.storage_is_allowed, "NotAllowed", overridden),
+        (bool(forbidden), "NotAllowed", forbidden),
         (bool(cluster.template_error), "InvalidPodTemplate", cluster.template_error),
         (unavailable, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
         (bool(view.observed.missing), "DependencyMissing", view.observed.missing),

@@ -43,6 +43,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.render import names
+from fauna_operator.render.ownership import belongs_to_cluster
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
@@ -77,7 +78,6 @@ class Actor:
             case Create():
                 await self._create(action.manifest)
             case Apply() | RecordTemplate():
-                await self._require_ownership(action.manifest)
                 await self.kube.patch(action.manifest, apply=True)
             case Annotate() | ResizePvc():
                 await self._patch(action)
@@ -106,24 +106,6 @@ class Actor:
             raise Stale(
                 f"cannot {action}: the leader's status is older than "
                 f"{LEADER_STATUS_AGE_S_MAX:.0f} s; will observe again and retry"
-            )
-
-    async def _require_ownership(self, manifest: Object) -> None:
-        """Raise `Refused` if an unrelated object already has the manifest's name."""
-        kind, name = manifest["kind"], manifest["metadata"]["name"]
-        if (
-            name == f"{self.desired.name}-identity"
-            or f"{kind}/{name}" in self.observed.inventory.objects
-        ):
-            return
-        existing = await self.kube.get(kind, self.desired.namespace, name)
-        metadata = existing["metadata"] if existing is not None else {}
-        labelled = metadata.get("labels", {}).get(names.CLUSTER) == self.desired.name
-        owners = metadata.get("ownerReferences", ())
-        if existing and not labelled and all(owner["uid"] != self.desired.uid for owner in owners):
-            raise Refused(
-                f"{kind} {name} already exists and does not belong to FaunaCluster "
-                f"{self.desired.name}; rename one of them"
             )
 
     async def _write_status_fields(self, fields: Mapping[str, Any]) -> None:
@@ -198,7 +180,7 @@ class Actor:
 
     async def _issue_certificate(self, action: IssueCertificate) -> None:
         ca_secret = await self.kube.get("Secret", self.desired.namespace, f"{self.desired.name}-ca")
-        if ca_secret is None:
+        if ca_secret is None or not belongs_to_cluster(ca_secret, self.desired.name):
             raise Stale(
                 f"cannot issue {action.name}: Secret {self.desired.name}-ca no longer exists"
             )

@@ -30,6 +30,8 @@ PROGRESS_REASONS = {
     "WaitingForMember": "Updating",
     "RolloutStuck": "Stalled",
     "InvalidPodTemplate": "Stalled",
+    "NameConflict": "Stalled",
+    "NotAllowed": "Stalled",
     "RemoveBlocked": "Stalled",
     "ReplaceBlocked": "Stalled",
     "Unschedulable": "Unschedulable",

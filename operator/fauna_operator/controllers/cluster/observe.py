@@ -34,6 +34,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.render import names, parse_template_history
+from fauna_operator.render.ownership import belongs_to_cluster, if_own
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
 
@@ -99,11 +100,16 @@ async def requery_members(
     return observed.without_stale_incarnations()
 
 
-async def read_job(kube: Kubernetes, namespace: str, name: str) -> Job | None:
-    """Return a Job, with its result or error if it has finished, or None if it does not exist."""
+async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) -> Job | None:
+    """Return a Job, with its result or error if it has finished, or None if it does not exist.
+
+    Of a Job that does not belong to `cluster`, only the name and the version are returned.
+    """
     item = await kube.get("Job", namespace, name)
     if item is None:
         return None
+    if not belongs_to_cluster(item, cluster):
+        return Job(name, item["metadata"]["uid"], item["metadata"]["resourceVersion"])
     pods = await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}")
     job = parse.job(item, pods)
     if job.state != "Running":
@@ -146,7 +152,7 @@ async def _read_restore_jobs(
     finished = status.get("restored") and status.get("bootstrapped")
     if desired.spec.bootstrap.restore.requested and not finished:
         job_names.append(f"{desired.name}-init-restore")
-    jobs = [await read_job(kube, desired.namespace, name) for name in job_names]
+    jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
     return tuple(job for job in jobs if job is not None)
 
 
@@ -158,8 +164,8 @@ async def _read_inspection_jobs(
     if not any(pvc.copied for pvc in in_use):
         return ()
     job_names = [names.inspection_job(desired, pvc.uid) for pvc in in_use]
-    jobs = [await read_job(kube, desired.namespace, name) for name in job_names]
-    return tuple(job for job in jobs if job is not None)
+    jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
+    return tuple(job for job in jobs if job is not None and job.pvc_uid)
 
 
 async def _with_unlabelled_pvcs(
@@ -178,7 +184,7 @@ async def _with_unlabelled_pvcs(
 async def _read_inventory(
     kube: Kubernetes, desired: Desired
 ) -> tuple[Inventory, pki.KeyPair | None, Object | None]:
-    """Return the cluster's objects, its CA and its identity ConfigMap."""
+    """Return the cluster's objects, its CA and its identity ConfigMap, but no unrelated object."""
     namespace, selector = desired.namespace, f"{names.CLUSTER}={desired.name}"
     kinds = ("Pod", "PersistentVolumeClaim", "Service", "PodDisruptionBudget", "Secret")
     try:
@@ -186,16 +192,17 @@ async def _read_inventory(
             start = group.create_task
             listed = {kind: start(kube.find(kind, namespace, selector)) for kind in kinds}
             identity = start(kube.get("ConfigMap", namespace, f"{desired.name}-identity"))
-            root_secret = start(kube.get("Secret", namespace, desired.root_secret))
+            root_secret = start(read_root_secret(kube, desired))
             nodes = start(_read_nodes(kube, desired.spec.scheduling.zone_key))
             templates = start(kube.get("ConfigMap", namespace, f"{desired.name}-template"))
             client_tls = start(_read_client_tls(kube, desired))
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
 
+    found = {k: [i for i in listed[k].result() if parse.is_part_of(i, desired)] for k in kinds}
+
     def own(kind: str) -> list[Object]:
-        items = listed[kind].result()
-        return [item for item in items if not parse.belongs_to_predecessor(item, desired)]
+        return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
 
     secret_data = {item["metadata"]["name"]: parse.secret_data(item) for item in own("Secret")}
     ca = parse.key_pair(secret_data.get(f"{desired.name}-ca"))
@@ -203,14 +210,14 @@ async def _read_inventory(
     objects = {
         f"{kind}/{item['metadata']['name']}": item
         for kind in ("Service", "PodDisruptionBudget")
-        for item in listed[kind].result()
+        for item in found[kind]
     }
     ca_config_map, server_secret_error = client_tls.result()
     if ca_config_map is not None:
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map
     pods = await _diagnose_members(kube, own("Pod"))
     ready = {pod.member_id for pod in pods if pod.ready}
-    pvcs = [item for item in listed["PersistentVolumeClaim"].result() if parse.member_id(item)]
+    pvcs = found["PersistentVolumeClaim"]
     # The node of a volume matters only while its member is not ready.
     volume_nodes = {
         parse.member_id(item): await _read_volume_nodes(kube, item)
@@ -222,7 +229,7 @@ async def _read_inventory(
         pvcs=tuple(parse.pvc(item, volume_nodes.get(parse.member_id(item))) for item in pvcs),
         predecessor_pods=tuple(
             pod
-            for item in listed["Pod"].result()
+            for item in found["Pod"]
             if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
         ),
         objects=objects,
@@ -232,9 +239,15 @@ async def _read_inventory(
         server_secret_error=server_secret_error,
         root_secret=desired.spec.auth.root_secret.key in root_data,
         nodes=nodes.result(),
-        templates=parse_template_history(templates.result()),
+        templates=parse_template_history(templates.result(), desired),
     )
-    return inventory, ca, identity.result()
+    return inventory, ca, if_own(identity.result(), desired.name)
+
+
+async def read_root_secret(kube: Kubernetes, desired: Desired) -> Object | None:
+    """Return the root Secret, if the spec names it or the operator has generated it."""
+    secret = await kube.get("Secret", desired.namespace, desired.root_secret)
+    return secret if desired.spec.auth.root_secret.name else if_own(secret, desired.name)
 
 
 async def _diagnose_members(kube: Kubernetes, items: list[Object]) -> tuple[Pod, ...]:
@@ -255,7 +268,8 @@ async def _read_client_tls(kube: Kubernetes, desired: Desired) -> tuple[Object |
     """
     namespace, tls = desired.namespace, desired.spec.tls
     if tls.mode == "SelfSigned":
-        return await kube.get("ConfigMap", namespace, f"{desired.name}-ca"), ""
+        config_map = await kube.get("ConfigMap", namespace, f"{desired.name}-ca")
+        return if_own(config_map, desired.name), ""
     if tls.mode == "Secret":
         secret = await kube.get("Secret", namespace, tls.secret.server_secret_name)
         pair = parse.key_pair(parse.secret_data(secret or {}))

@@ -9,6 +9,7 @@ from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, Observed, RestoreRequest
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import BaseBackup
+from fauna_operator.render.ownership import belongs_to_cluster, if_own
 from fauna_operator.render.restores import auto_restore_name, base_backup_name
 
 
@@ -19,7 +20,7 @@ async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Ob
         return observed
     if leader is not None and not leader.open:
         item = await kube.get("FaunaBackup", desired.namespace, base_backup_name(desired, identity))
-        if item is None:
+        if item is None or not belongs_to_cluster(item, desired.name):
             return observed
         backup = BaseBackup(
             created=epoch(item["metadata"]["creationTimestamp"]),
@@ -30,6 +31,7 @@ async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Ob
     if has_data or not settings.auto_restore.enabled or not identity.bootstrapped:
         return observed
     item = await kube.get("FaunaRestore", desired.namespace, auto_restore_name(desired, identity))
+    item = if_own(item, desired.name)
     return msgspec.structs.replace(
         observed,
         auto_restore=RestoreRequest.from_resource(item) if item is not None else None,

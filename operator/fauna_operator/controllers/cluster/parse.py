@@ -33,6 +33,7 @@ from fauna_operator.model.containers import (
 )
 from fauna_operator.model.dates import epoch
 from fauna_operator.render import decode_identity, names
+from fauna_operator.render.ownership import belongs_to_cluster
 
 Object = Mapping[str, Any]
 
@@ -275,6 +276,19 @@ def key_pair(data: Mapping[str, bytes] | None) -> pki.KeyPair | None:
 def secret_data(secret: Object) -> dict[str, bytes]:
     """Return the base64-decoded data of a Secret."""
     return {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
+
+
+def is_part_of(item: Object, desired: Desired) -> bool:
+    """Return whether an object that has the cluster's label is really one of its objects.
+
+    A pod or PVC must also have its member's name. The identity on a PVC is checked at adoption.
+    """
+    name, number = item["metadata"]["name"], member_id(item)
+    if item["kind"] == "PersistentVolumeClaim":
+        return bool(number) and name == desired.pvc_name(number or 0)
+    if item["kind"] == "Pod" and (number is None or name != desired.member(number)):
+        return False
+    return belongs_to_cluster(item, desired.name)
 
 
 def belongs_to_predecessor(item: Object, desired: Desired) -> bool:

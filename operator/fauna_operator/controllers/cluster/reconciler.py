@@ -126,7 +126,9 @@ class ClusterReconciler(Reconciler):
             try:
                 await actor.perform(action)
             except Refused as refused:
-                if refused.code:  # from the API server; a name conflict is checked on every retry
+                # The operator's own refusals are checked on every retry. Only the base backup is
+                # skipped, because writes wait for it.
+                if refused.code or decision.rule == "take_base_backup":
                     self._record_rejection(action, str(refused))
                 raise
             await self._events.record_action(desired, action)

@@ -6,7 +6,8 @@ import msgspec
 
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.cluster.parse import is_ready, secret_data
+from fauna_operator.controllers.cluster.observe import read_root_secret
+from fauna_operator.controllers.cluster.parse import is_part_of, is_ready, secret_data
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     ENDPOINT_ENTRY,
@@ -26,6 +27,7 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Desired
 from fauna_operator.render import names
+from fauna_operator.render.ownership import if_own, is_owned_by
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)
@@ -86,7 +88,7 @@ class Observer:
         )
 
     async def _secrets(self, database: Database) -> Observation:
-        selector = f"{names.DATABASE}={database.name}"
+        selector = f"{names.DATABASE}={database.name},{names.MANAGED_BY}={names.OPERATOR}"
         items = await self._kube.find("Secret", database.namespace, selector)
         secrets = {item["metadata"]["name"]: _parse_secret(item) for item in items}
         foreign = [
@@ -122,18 +124,21 @@ class Observer:
             pod["status"]["podIP"]
             for pod in pods
             if pod["metadata"]["labels"].get(names.ROLE) == "leader" and is_ready(pod)
+            if is_part_of(pod, cluster) and is_owned_by(pod, cluster.uid)
         ]
-        root = await self._secret_entries(cluster, cluster.root_secret)
+        root = _entries(await read_root_secret(self._kube, cluster))
         root_secret = root.get(cluster.spec.auth.root_secret.key, "").strip()
         if not leaders or not root_secret:
             message = f"FaunaCluster {cluster.name} is not available; see its conditions"
             return Blocked("ClusterUnavailable", message)
         tls, ip = cluster.spec.tls, leaders[0]
         if tls.mode == "SelfSigned":
-            ca_pem = (await self._secret_entries(cluster, f"{cluster.name}-ca")).get("tls.crt", "")
+            ca = await self._kube.get("Secret", cluster.namespace, f"{cluster.name}-ca")
+            ca_pem = _entries(if_own(ca, cluster.name)).get("tls.crt", "")
             connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
         elif tls.mode == "Secret":
-            server = await self._secret_entries(cluster, tls.secret.server_secret_name)
+            name = tls.secret.server_secret_name
+            server = _entries(await self._kube.get("Secret", cluster.namespace, name))
             pinned = server.get("tls.crt", "")
             connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
         else:
@@ -144,10 +149,6 @@ class Observer:
             )
             return Blocked("ClusterUnavailable", message)
         return connected
-
-    async def _secret_entries(self, cluster: Desired, name: str) -> dict[str, str]:
-        secret = await self._kube.get("Secret", cluster.namespace, name)
-        return {key: _text(value) for key, value in secret_data(secret or {}).items()}
 
     async def _contents(
         self, connection: Connection, database: Database, timeline: str
@@ -217,6 +218,10 @@ class Observer:
 
 def _service_host(cluster: Desired) -> str:
     return f"{cluster.name}.{cluster.namespace}.svc"
+
+
+def _entries(secret: Object | None) -> dict[str, str]:
+    return {key: _text(value) for key, value in secret_data(secret or {}).items()}
 
 
 def _text(value: bytes) -> str:

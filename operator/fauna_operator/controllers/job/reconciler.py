@@ -4,6 +4,7 @@ import logging
 
 from fauna_operator.controllers.job.outcome import cleanup
 from fauna_operator.render import names
+from fauna_operator.render.ownership import has_operator_owner
 from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
@@ -15,7 +16,7 @@ class JobReconciler(Reconciler):
     async def reconcile(self) -> float | None:
         """Apply the patches of `cleanup`. Returns None, because only pod events need a response."""
         job = await self._kube.get("Job", self._namespace, self._name)
-        if job is None or job["metadata"].get("labels", {}).get(names.MANAGED_BY) != names.OPERATOR:
+        if job is None or not has_operator_owner(job):
             return None
         pods = await self._kube.find("Pod", self._namespace, f"{names.JOB_NAME}={self._name}")
         for patch in cleanup(job, pods):

@@ -31,7 +31,9 @@ async def observe(kube: Kubernetes, request: RestoreRequest) -> Observation:
         safety_backup=await read_backup(
             status.safety_backup_name if phase == SAFETY_BACKUP else ""
         ),
-        validation_job=await read_job(kube, namespace, validation_job_name(request))
+        validation_job=await read_job(
+            kube, namespace, validation_job_name(request), request.cluster
+        )
         if phase == VALIDATING
         else None,
         other_restores=await _conflicting_restores(kube, request, cluster or {})

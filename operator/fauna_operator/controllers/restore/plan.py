@@ -43,6 +43,7 @@ from fauna_operator.model.restores import (
 )
 from fauna_operator.render import names
 from fauna_operator.render.customize import template_error
+from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
 
 UNUSED_CLUSTER_ID = "0" * 32  # for a validation Job, which creates no member
@@ -289,7 +290,8 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         return _wait(request, now, error) if error else Step(create=trial_job(desired, job_spec))
     if job.pvc_uid != request.uid:
         why = f"Job {job.name} from an earlier restore with this name still exists"
-        return _wait(request, now, why)
+        conflict = conflict_message("Job", job.name, request.cluster)
+        return _wait(request, now, why if job.pvc_uid else conflict)
     if job.state == "Failed":
         return _update_status(
             request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
@@ -359,6 +361,7 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         return Step(create=_safety_backup_manifest(request, observed))
     if (
         safety_backup.created < epoch(request.created)
+        or safety_backup.restore != request.uid
         or safety_backup.spec.cluster_ref.name != request.cluster
     ):
         why = f"FaunaBackup {name} is not from this restore; use another restore name"

@@ -1,6 +1,6 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes, Object
 from fauna_operator.controllers.backup.model import KIND, Backup
 from fauna_operator.controllers.backup.observe import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
@@ -8,12 +8,13 @@ from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model.dates import epoch
 from fauna_operator.render import names
+from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
 
 async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
-    """Read the backups that carry the schedule's label. Raises `OperatorError` if a read fails."""
+    """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, f"{names.SCHEDULE}={schedule.name}")
-    backups = tuple(_parse_backup(item) for item in items)
+    backups = tuple(_parse_backup(item) for item in items if _is_run_of(item, schedule))
     base_backups = await _read_base_backups(kube, schedule)
     inactive = {backup.name for backup in (*backups, *base_backups) if not backup.active}
     restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
@@ -30,7 +31,25 @@ async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[Sche
         return ()
     selector = f"{names.CLUSTER}={spec.cluster_ref.name},{names.COMPONENT}={names.BASE_BACKUP}"
     return tuple(
-        _parse_backup(item) for item in await kube.find(KIND, schedule.namespace, selector)
+        _parse_backup(item)
+        for item in await kube.find(KIND, schedule.namespace, selector)
+        if belongs_to_cluster(item, spec.cluster_ref.name)
+        and item["spec"]["clusterRef"]["name"] == spec.cluster_ref.name
+    )
+
+
+def _is_run_of(item: Object, schedule: Schedule) -> bool:
+    """Return whether a backup has the labels and the name of a run that was due when created.
+
+    A name with a later time would otherwise suppress every run until then.
+    """
+    prefix, _, minute = item["metadata"]["name"].rpartition("-")
+    latest = epoch(item["metadata"]["creationTimestamp"]) + CLOCK_SKEW_S_MAX
+    return (
+        is_managed(item, names.SCHEDULE, schedule.name)
+        and prefix == schedule.name
+        and minute.isdecimal()
+        and int(minute) * MINUTE_S <= latest
     )
 
 

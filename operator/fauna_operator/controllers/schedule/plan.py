@@ -200,6 +200,7 @@ def backup_manifest(schedule: Schedule, at: float) -> dict[str, Any]:
             "namespace": schedule.namespace,
             "labels": {
                 **template.labels,
+                names.MANAGED_BY: names.OPERATOR,
                 names.SCHEDULE: schedule.name,
                 names.CLUSTER: template.spec.cluster_ref.name,
             },
@@ -237,7 +238,7 @@ def status(
     reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")
     # A suspended or waiting schedule does what its spec says, so it must not fail a health check.
     ready = str(reason in ("Scheduled", "Suspended", "Waiting")), reason, message
-    states = readiness(ready, stalled=reason == "InvalidSchedule")
+    states = readiness(ready, stalled=reason in ("InvalidSchedule", "NameConflict"))
     return {
         **fields,
         "observedGeneration": schedule.generation,

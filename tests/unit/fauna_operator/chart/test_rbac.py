@@ -60,7 +60,7 @@ class RecordingEnvironment(ClusterEnvironment):
 
 @pytest.fixture(scope="module")
 def granted() -> set[Permission]:
-    found = render()
+    found = render("rbac.userRoles=false")
     rules = [
         rule
         for kind in ("Role", "ClusterRole")
@@ -122,8 +122,28 @@ def test_nothing_dangerous_is_granted(granted: set[Permission]) -> None:
     assert not spec & {"update", "patch", "delete", "deletecollection"}
     cluster_wide = {
         resource
-        for role in of_kind(render(), "ClusterRole")
+        for role in of_kind(render("rbac.userRoles=false"), "ClusterRole")
         for rule in role["rules"]
         for resource in rule["resources"]
     }
     assert {"nodes", "persistentvolumes"} == cluster_wide
+
+
+@pytest.mark.parametrize("aggregate", [False, True])
+def test_user_roles_cover_the_custom_resources_and_nothing_else(aggregate: bool) -> None:
+    """Neither role reads Secrets or writes a status, and the chart binds neither."""
+    found = render(f"rbac.aggregateClusterRoles={str(aggregate).lower()}")
+    roles = {
+        role["metadata"]["labels"].get("fauna.dev/user-role"): role
+        for role in of_kind(found, "ClusterRole")
+    }
+    bound = {each["roleRef"]["name"] for each in found if "roleRef" in each}
+    plurals = {crd["spec"]["names"]["plural"] for crd in of_kind(found, "CustomResourceDefinition")}
+    read, write = {"get", "list", "watch"}, {"create", "update", "patch", "delete"}
+    for name, built_in, verbs in (("viewer", "view", read), ("editor", "edit", read | write)):
+        metadata, rules = roles[name]["metadata"], roles[name]["rules"]
+        assert plurals | {"faunaclusters/scale"} == {r for rule in rules for r in rule["resources"]}
+        assert verbs == {verb for rule in rules for verb in rule["verbs"]} - {"deletecollection"}
+        assert metadata["name"] not in bound
+        label = f"rbac.authorization.k8s.io/aggregate-to-{built_in}"
+        assert aggregate == (label in metadata["labels"])

@@ -47,9 +47,19 @@ def test_startup_probe_allows_two_minutes(default: list[Object]) -> None:
 def test_operator_watches_its_own_namespace_by_default(default: list[Object]) -> None:
     assert {RELEASE, f"{RELEASE}-lease"} == names(default, "Role")
     assert {NAMESPACE} == {each["metadata"]["namespace"] for each in of_kind(default, "Role")}
-    assert {f"{NAMESPACE}-{RELEASE}-nodes"} == names(default, "ClusterRole")
+    cluster_roles = {f"{NAMESPACE}-{RELEASE}-{each}" for each in ("nodes", "viewer", "editor")}
+    assert cluster_roles == names(default, "ClusterRole")
     assert [f"--namespace={NAMESPACE}"] == namespace_arguments(default)
-    assert not of_kind(render("rbac.nodes=false"), "ClusterRole")
+    assert not of_kind(render("rbac.nodes=false", "rbac.userRoles=false"), "ClusterRole")
+
+
+def test_restrictions_become_arguments_of_the_operator() -> None:
+    found = render("allowedImages[0]=registry.example/*", "allowedEndpoints[0]=s3://backups")
+
+    [deployment] = of_kind(found, "Deployment")
+    [container] = deployment["spec"]["template"]["spec"]["containers"]
+    expected = {"--allowed-image=registry.example/*", "--allowed-endpoint=s3://backups"}
+    assert expected <= set(container["args"])
 
 
 def test_each_watched_namespace_gets_a_role() -> None:

@@ -23,16 +23,20 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
 from fauna_operator.render import template_config_map, template_hash
+from fauna_operator.render.restrictions import RESTRICTIONS
 
 
 def report_invalid_templates(view: View) -> Outcome:
-    """Report an invalid entry of `spec.podTemplates`. A new cluster waits until it is corrected."""
-    error = next(iter(view.template_errors.values()), "")
+    """Report an invalid pod template, or a forbidden image or store. A new cluster waits."""
+    bootstrapped = view.identity.bootstrapped
+    forbidden = RESTRICTIONS.spec_error(view.desired.spec, bootstrapped=bootstrapped)
+    error = forbidden or next(iter(view.template_errors.values()), "")
+    reason = "NotAllowed" if forbidden else "InvalidPodTemplate"
     if not error:
         return NOTHING
-    if not view.identity.bootstrapped:
-        return Outcome.stop("InvalidPodTemplate", error)
-    return Outcome.note("InvalidPodTemplate", f"{error} (running pods are not changed)")
+    if not bootstrapped:
+        return Outcome.stop(reason, error)
+    return Outcome.note(reason, f"{error} (running pods are not changed)")
 
 
 def detect_failed_rollout(view: View) -> Outcome:

@@ -28,6 +28,7 @@ from fauna_operator.model.identity import merge
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.render import template_hash
 from fauna_operator.render.customize import KINDS, template_error
+from fauna_operator.render.restrictions import RESTRICTIONS
 
 LAG_ENTRIES_MAX = 1_000  # same limit as the member's readiness probe
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
@@ -97,8 +98,9 @@ class View:
 
     @cached_property
     def template_errors(self) -> dict[str, str]:
-        """Return the error for each kind of pod whose entry in `spec.podTemplates` is invalid."""
-        errors = {kind: template_error(self.desired.spec, kind) for kind in KINDS}
+        """Return the error for each kind of pod whose template is invalid or not allowed."""
+        spec = self.desired.spec
+        errors = {k: template_error(spec, k) or RESTRICTIONS.template_error(spec, k) for k in KINDS}
         return {**self.observed.template_rejections, **{k: why for k, why in errors.items() if why}}
 
     @property

@@ -16,6 +16,7 @@ from fauna_operator.model.dates import iso
 from support.k8s.fake_jobs import (
     CLUSTER,
     CLUSTER_ID,
+    LABELS,
     NAMESPACE,
     BackupEnvironment,
     backup,
@@ -33,7 +34,9 @@ def with_ca(env: BackupEnvironment) -> BackupEnvironment:
         key: b64encode(value).decode()
         for key, value in (("tls.crt", pair.certificate), ("tls.key", pair.key))
     }
-    env.put({"kind": "Secret", "metadata": {"name": f"{CLUSTER}-ca"}, "data": data})
+    env.put(
+        {"kind": "Secret", "metadata": {"name": f"{CLUSTER}-ca", "labels": LABELS}, "data": data}
+    )
     env.remove("Secret", f"{CLUSTER}-backup-tls")
     return env
 

@@ -9,6 +9,7 @@
 - name: backup is recorded in status before its Job is created
   actions: [start one-c4abb398 at s3://backups/CLUSTER/one-c4abb398]
 - name: backup storage overrides cluster storage
+  cluster: {allow_storage_override: true}
   spec: {storage: {pvc: {claimName: nas, subPath: a}}}
   actions: [start one-c4abb398 at pvc://nas/a/CLUSTER/one-c4abb398]
 - name: waits for a missing cluster

@@ -84,7 +84,7 @@ def test_crd_declares_every_status_field(plural: str, model: Any) -> None:
 
 
 def test_example_manifests_parse() -> None:
-    one, nightly = yaml.safe_load_all((ROOT / "examples/backup.yaml").read_text())
+    _, one, nightly = yaml.safe_load_all((ROOT / "examples/backup.yaml").read_text())
 
     assert "Restore" == msgspec.convert(one["spec"], BackupSpec).verify
     assert 14 == msgspec.convert(nightly["spec"], ScheduleSpec).retention.keep_last

@@ -471,6 +471,7 @@ def test_restored_backup_never_deletes_the_data_of_the_original(cluster: str) ->
 
 def test_backup_of_a_copy_with_its_own_storage_goes_to_the_subfolder() -> None:
     env = with_backup(new_environment(), storage={"s3": {"bucket": "other"}})
+    env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["allowStorageOverride"] = True
     env.objects["FaunaCluster", CLUSTER]["status"]["backupSubpath"] = "copy-1"
 
     run(env)

@@ -24,7 +24,7 @@ JOB: Object = {
         "uid": "job",
         "resourceVersion": "1",
         "labels": {names.MANAGED_BY: names.OPERATOR},
-        "ownerReferences": [{"uid": "owner"}],
+        "ownerReferences": [{"apiVersion": names.API_VERSION, "uid": "owner"}],
     },
     "spec": {},
 }

@@ -59,6 +59,7 @@ def backup(**record: Any) -> Backup:
                 "name": "nightly",
                 "namespace": "shop",
                 "uid": "b",
+                "annotations": {"fauna.dev/restore": "r1"},
                 "resourceVersion": "1",
                 "creationTimestamp": "2026-01-01T00:00:00Z",
             },
@@ -182,6 +183,11 @@ VALIDATION_JOB = Job(
         (
             request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
             Observation(target(), safety_backup=msgspec.structs.replace(DONE, created=1.0)),
+            "Failed: FaunaBackup back-safety is not from this restore; use another restore name",
+        ),
+        (
+            request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
+            Observation(target(), safety_backup=msgspec.structs.replace(DONE, restore="")),
             "Failed: FaunaBackup back-safety is not from this restore; use another restore name",
         ),
         (

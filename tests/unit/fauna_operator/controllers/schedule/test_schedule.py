@@ -425,7 +425,8 @@ def test_recreated_schedule_repeats_no_run_and_expires_its_earlier_backups(
 
 def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     env = with_schedule(new_environment(), retention={"keepLast": 2})
-    labels = {names.CLUSTER: CLUSTER, names.COMPONENT: names.BASE_BACKUP}
+    labels = {names.CLUSTER: CLUSTER, names.MANAGED_BY: names.OPERATOR}
+    labels[names.COMPONENT] = names.BASE_BACKUP
     env.put({**backup(), "metadata": {"name": "old-base", "labels": labels}})
     scenario = Scenario(env)
     asyncio.run(scenario.advance(HOUR + 600))
