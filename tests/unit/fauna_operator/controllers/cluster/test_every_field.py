@@ -104,7 +104,7 @@ def edited(spec: Json, path: Field, value: Any) -> Json:
     """Return a valid copy of `spec` with one field changed."""
     new = copy.deepcopy(spec)
     if path[0] == "backup":
-        kind = path[2] if path[1] == "storage" else "s3"
+        kind = path[2] if path[1] == "storage" and path[2] != "encryption" else "s3"
         new["backup"] = {"storage": {kind: copy.deepcopy(STORES[kind])}}
     inner = new
     for key in path[:-1]:
