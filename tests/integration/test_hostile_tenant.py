@@ -24,7 +24,7 @@ from typing import Any
 import pytest
 
 from support.process.cluster import SECRET, Cluster, MemberProcess, Response, cluster
-from support.process.memory_limit import MemoryLimit, memory_limit
+from support.process.memory_limit import Limit, memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 MIB = 1024 * 1024
@@ -215,7 +215,7 @@ def test_hostile_tenant_does_not_affect_another() -> None:
 
 
 def _report(
-    name: str, latencies_s: list[float], results: Counter[object], limit: MemoryLimit
+    name: str, latencies_s: list[float], results: Counter[object], limit: Limit
 ) -> None:
     anonymous = "anon" if (limit.path / "memory.max").exists() else "total_rss"
     sys.stdout.write(
