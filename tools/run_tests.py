@@ -67,6 +67,7 @@ SELECTIONS = {
     "sim": Selection(("tests/unit/faunadb_sim",), ("sim",)),
     "process": Selection(("tests/integration",), ("process",), ("extended",)),
     "e2e": Selection(("tests/e2e",), ("e2e",), ("extended",)),
+    "extended-unit": Selection(("tests/unit",), ("extended",)),
     "extended-process": Selection(("tests/integration",), ("process", "extended")),
     "extended-e2e-operator": _extended_e2e(
         "bootstrap",

@@ -214,9 +214,7 @@ def test_hostile_tenant_does_not_affect_another() -> None:
         assert [0] * 3 == [limit.counter("oom_kill") for limit in limits.values()]
 
 
-def _report(
-    name: str, latencies_s: list[float], results: Counter[object], limit: Limit
-) -> None:
+def _report(name: str, latencies_s: list[float], results: Counter[object], limit: Limit) -> None:
     anonymous = "anon" if (limit.path / "memory.max").exists() else "total_rss"
     sys.stdout.write(
         f"\n{name}: slowest of {len(latencies_s)} {max(latencies_s, default=0):.2f} s; "

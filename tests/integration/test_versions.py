@@ -20,7 +20,7 @@ CHANGES = [  # a higher feature level, and a new entry type proposed every secon
         "model/codec.py",
         "Payload = (\n",
         (
-            "class Remark(msgspec.Struct, frozen=True, tag=9, array_like=True):\n"
+            "class Remark(msgspec.Struct, frozen=True, tag=99, array_like=True):\n"
             "    text: str\n\n\n"
             "Payload = (\n    Remark |\n"
         ),
