@@ -40,7 +40,8 @@ def test_missing_program_fails_its_stage(tmp_path: Path) -> None:
         ("tests/e2e/test_x.py", {"e2e", "extended"}, False),
         ("tests/e2e/test_x.py", set(), False),
         ("tests/unit/faunadb/test_x.py", {"process"}, False),
-        ("tests/unit/faunadb/test_x.py", {"extended"}, False),
+        ("tests/unit/faunadb/test_x.py", {"extended"}, True),
+        ("tests/lint/test_x.py", {"extended"}, False),
         ("tests/unlisted/test_x.py", set(), False),
     ],
 )
