@@ -39,20 +39,20 @@ class _Collector:
             "Maximum number of client connections.",
             http_state.limits.connections_max,
         )
-        yield CounterMetricFamily(
-            "faunadb_connections_refused",
+        yield _counter(
+            "connections_refused",
             "Client connections that were closed because the limit was reached.",
-            value=float(http_state.connections_refused_total),
+            http_state.connections_refused_total,
         )
         yield _gauge(
             "anonymous_buffered_bytes",
             "Memory held for client connections that have not presented a valid secret.",
             http_state.input.anonymous_bytes,
         )
-        yield CounterMetricFamily(
-            "faunadb_anonymous_connections_dropped",
+        yield _counter(
+            "anonymous_connections_dropped",
             "Client connections without a valid secret that were closed to free memory.",
-            value=float(http_state.input.dropped_total),
+            http_state.input.dropped_total,
         )
         failures = CounterMetricFamily(
             "faunadb_authentication_failures",
@@ -68,15 +68,15 @@ class _Collector:
             "Requests accepted and not yet answered.",
             http_state.requests_in_flight,
         )
-        yield CounterMetricFamily(
-            "faunadb_requests",
+        yield _counter(
+            "requests",
             "Client requests received, including rejected ones.",
-            value=float(http_state.requests_total),
+            http_state.requests_total,
         )
-        yield CounterMetricFamily(
-            "faunadb_internal_errors",
+        yield _counter(
+            "internal_errors",
             "Requests that failed with HTTP status 500.",
-            value=float(http_state.internal_errors_total),
+            http_state.internal_errors_total,
         )
         yield _histogram(
             "request_duration",
@@ -112,10 +112,8 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "1 while this member is compacting its state file.",
         policy.compactor.is_running,
     )
-    yield CounterMetricFamily(
-        "faunadb_compactions",
-        "Completed compactions of the state file.",
-        value=float(policy.compactor.completed),
+    yield _counter(
+        "compactions", "Completed compactions of the state file.", policy.compactor.completed
     )
     yield _gauge(
         "collation_mismatch_indexes",
@@ -148,7 +146,7 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
             workers.cancellations_total,
         ),
     ):
-        yield CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+        yield _counter(name, help_text, value)
     storage = GaugeMetricFamily(
         "faunadb_database_storage_bytes",
         "Storage of a child database and its descendants. Reported for at most 500 databases.",
@@ -248,3 +246,7 @@ def render_metrics(
 
 def _gauge(name: str, help_text: str, value: float) -> GaugeMetricFamily:
     return GaugeMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+
+
+def _counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
+    return CounterMetricFamily(f"faunadb_{name}", help_text, value=float(value))
