@@ -115,7 +115,7 @@ class HttpServer:
         self._sweeper = self._loop.call_later(_SWEEP_S, self._sweep)
 
     def _sweep_once(self) -> None:
-        now_s = self._loop.time()
+        now_s = self.state.now_s()
         self.state.streams.sweep(now_s)
         self.state.failures.report_if_due()
         for connection in list(self._connections):

@@ -3,7 +3,6 @@
 import contextlib
 import gc
 import socket
-import time
 from collections.abc import Iterator
 
 import h2.errors
@@ -14,6 +13,7 @@ import pytest
 from hyperframe.frame import ContinuationFrame, HeadersFrame, PingFrame, RstStreamFrame
 
 from faunadb.api.limits import MIB, Limits
+from faunadb.api.transport import intake
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import _GracefulConnection
 from faunadb.api.transport.upload import Upload
@@ -95,12 +95,18 @@ def test_small_requests_have_room_when_large_uploads_hold_the_budget() -> None:
 
 def test_slow_authenticated_upload_may_exceed_the_request_and_idle_timeouts() -> None:
     body = query_body("x" * 140_000)
-    with running_server(Limits(request_s=1, idle_s=0.5)) as server, connected(server) as sock:
-        sock.sendall(http1_head(len(body), extra=CLOSE))
-        for at in range(0, len(body), 10_000):
-            sock.sendall(body[at : at + 10_000])
-            time.sleep(0.15)
-        assert until_closed(sock).startswith(b"HTTP/1.1 200")
+    with running_server(Limits(request_s=10, idle_s=5)) as server:
+        state, clock_s = server.http_server.state, [0.0]
+        state.now_s = lambda: clock_s[0]
+        with connected(server) as sock:
+            sock.sendall(http1_head(len(body), extra=CLOSE))
+            for end in range(10_000, len(body), 10_000):
+                sock.sendall(body[end - 10_000 : end])
+                wait_until(lambda end=end: state.bodies_bytes == end)
+                clock_s[0] += 2
+                server.on_loop(server.http_server._sweep_once)
+            sock.sendall(body[end:])
+            assert until_closed(sock).startswith(b"HTTP/1.1 200")
 
 
 def test_anonymous_connections_are_evicted_and_authenticated_ones_are_kept() -> None:
@@ -208,15 +214,19 @@ def test_http2_flood_closes_the_connection(flood: str) -> None:
 
 @pytest.mark.parametrize("is_authenticated", [False, True])
 def test_http2_flood_is_spread_over_iterations_of_the_event_loop(
-    server: ServerThread, is_authenticated: bool
+    server: ServerThread, is_authenticated: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All of it arrives in one read, and no iteration does more than a fraction of the work."""
-    cpu_s: list[float] = []
+    """All of it arrives in one read. On the parser's clock, each request takes a millisecond."""
+    state, batches = server.http_server.state, [0]
+    monkeypatch.setattr(intake, "monotonic", lambda: state.requests_total / 1000)
 
-    def sample() -> None:
-        cpu_s.append(time.thread_time())
-        server._loop.call_later(0.001, sample)
+    def ping(_scope: str) -> bool:
+        if not batches[-1]:
+            server._loop.call_soon(batches.append, 0)  # runs in the next iteration
+        batches[-1] += 1
+        return True
 
+    server.database.ping = ping
     with connected(server) as sock:
         client = H2Client(sock)
         client.begin()
@@ -228,13 +238,10 @@ def test_http2_flood_is_spread_over_iterations_of_the_event_loop(
             header_frames(stream_id, block)
             for stream_id, block in zip(range(3, 403, 2), expansion(7), strict=False)
         )
-        server.on_loop(sample)
         sock.sendall(frames)
-        wait_until(lambda: server.http_server.state.requests_total == 200 + is_authenticated)
-        server.on_loop(sample)
+        wait_until(lambda: sum(batches) == 200)
 
-    longest_s = max(map(float.__sub__, cpu_s[1:], cpu_s))
-    assert longest_s < max(0.04, (cpu_s[-1] - cpu_s[0]) / 4)
+    assert max(batches) <= 50
 
 
 def test_client_cannot_enlarge_the_table_of_response_headers(server: ServerThread) -> None:
