@@ -122,6 +122,11 @@ async def started(*hosts: Host) -> AsyncIterator[asyncio.TaskGroup]:
             await host.start(group)
         connect_all(*hosts)
         yield group
+        # Stop dialing before any port closes. If a dial is cancelled just as its peer disconnects,
+        # uvloop reports an unretrieved exception, which is harmless but fails the test.
+        for host in hosts:
+            host.network.set_peers(Configuration(voters=(host.peer,)))
+        await asyncio.sleep(0.01)
         for host in hosts:
             host.network.close()
     await until(lambda: asyncio.all_tasks() <= before)
