@@ -125,6 +125,8 @@ def helm_values() -> Iterator[str]:
 
 
 def _command_sections(context: click.Context, level: int) -> Iterator[str]:
+    # Click caches the help option of the first invocation, which may have had no parent command.
+    context.command._help_option = None  # noqa: SLF001
     yield f"{'#' * min(level, 3)} {context.command_path}"
     yield f"```text\n{context.get_help()}\n```"
     if isinstance(context.command, click.Group):
