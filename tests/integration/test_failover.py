@@ -4,10 +4,12 @@ import signal
 import time
 
 import pytest
+from fauna import fql
+from fauna.client import Client
 
 from faunadb_sim.history import Operation
 from faunadb_sim.linearizable import check
-from support.process.cluster import Cluster, wait_until
+from support.process.cluster import SECRET, Cluster, wait_until
 from support.process.load import load
 
 pytestmark = pytest.mark.process
@@ -54,6 +56,30 @@ def test_acknowledged_writes_survive_kill_of_all_members(shared_cluster: Cluster
     shared_cluster.wait_for_catch_up()
 
     _assert_linearizable(running.history)
+
+
+def test_bounded_staleness_reads_need_no_other_member(shared_cluster: Cluster) -> None:
+    """Uses the official driver, as `docs/how-to/scale.md` does."""
+    reader = shared_cluster.followers()[0]
+    others = [member for member in shared_cluster.members if member is not reader]
+    headers = {"x-max-staleness-ms": "60000"}
+    client = Client(endpoint=reader.address.endpoint, secret=SECRET, additional_headers=headers)
+    client.query(fql('Collection.create({name: "Stale"})'))
+    client.query(fql('Stale.create({id: "1", n: 7})'))
+    read = "Stale.byId(1)!.n"
+    assert 7 == client.query(fql(read)).data
+    try:
+        for member in others:
+            member.signal(signal.SIGSTOP)
+        assert 7 == client.query(fql(read)).data
+        exceeded = {"x-max-staleness-ms": "100", "x-query-timeout-ms": "500"}
+        assert 440 == reader.query(read, headers={"x-query-timeout-ms": "500"}).status
+        assert 440 == reader.query(read, headers=exceeded).status
+    finally:
+        client.close()
+        for member in others:
+            member.signal(signal.SIGCONT)
+    shared_cluster.wait_for_catch_up()
 
 
 def test_paused_leader_is_replaced_and_serves_no_stale_reads(shared_cluster: Cluster) -> None:

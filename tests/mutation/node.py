@@ -5,6 +5,7 @@ from mutation.model import Mutation
 TESTS = "tests/unit/faunadb/node"
 JUMPS = f"{TESTS}/cluster/test_clock_jumps.py"
 TIME_KEEPER = "tests/unit/faunadb/server/test_time_keeper.py"
+STALE = f"{TESTS}/routing/test_staleness.py"
 BOUNDED = f"{TESTS}/test_bounded_work.py"
 
 MUTATIONS = (
@@ -232,6 +233,20 @@ MUTATIONS = (
         old="        if point.index <= self.state.applied:\n",
         new="        if True:\n",
         test=f"{TESTS}/cluster/test_pending_reads.py::test_follower_waits_until_read_point_is_applied",
+    ),
+    Mutation(
+        name="stale read ignores its bound",
+        file="node/routing/staleness.py",
+        old="if slack_s < 0 or query",
+        new="if not proof.ts or query",
+        test=f"{STALE}::test_no_read_misses_a_write_older_than_its_bound_despite_partitions",
+    ),
+    Mutation(
+        name="stale read ignores the client's last transaction",
+        file="node/routing/staleness.py",
+        old=" or query.last_txn_ts > max(proof.ts, last_ts):",
+        new=":",
+        test=f"{STALE}::test_read_waits_for_the_clients_last_transaction",
     ),
     Mutation(
         name="leader with a skewed clock keeps its leadership",

@@ -1,8 +1,8 @@
 """Parsing and validation of the request headers that set query options.
 
 The error messages match those of Fauna v10. Unknown headers, including those that identify a
-driver, are ignored. `x-linearized` is validated but has no effect, because every query is
-linearizable.
+driver, are ignored. `x-linearized` is validated but has no effect, because queries are
+linearizable unless they set `x-max-staleness-ms`, which is an extension to Fauna.
 """
 
 import re
@@ -18,6 +18,7 @@ from faunadb.node.query.request import ATTEMPTS_DEFAULT
 
 TIMEOUT_MS_DEFAULT = 120_000
 TIMEOUT_MS_MAX = 600_000
+STALENESS_MS_MAX = 60_000  # also the longest that a revoked secret can go on reading
 CONTENTION_RETRIES_MAX = 7
 ATTEMPT_MAX = 1_000_000
 _TAGS_BYTES_MAX, _TAGS_MAX, _TAG_KEY_MAX, _TAG_VALUE_MAX = 3000, 25, 40, 80
@@ -34,6 +35,7 @@ _CACHEABLE_HEADERS = (
     "x-query-timeout-ms",
     "x-max-contention-retries",
     "x-query-tags",
+    "x-max-staleness-ms",
 )
 
 
@@ -49,6 +51,7 @@ class Options(msgspec.Struct, frozen=True):
     request: RequestId | None = None
     attempt: int = 1
     hints: bool = False
+    max_staleness_ms: int = 0
 
 
 def read_options(headers: Mapping[str, str]) -> Options:
@@ -93,6 +96,7 @@ def _parse_cacheable(*values: str | None) -> Options:
         timeout_ms=_timeout_ms(headers),
         attempts_max=_attempts_max(headers),
         tags=_tags(headers.get("x-query-tags", "")),
+        max_staleness_ms=_max_staleness_ms(headers),
     )
 
 
@@ -143,6 +147,13 @@ def _timeout_ms(headers: Mapping[str, str]) -> int:
         raise _invalid_header(
             "x-query-timeout-ms", f"Must be less than or equal to {TIMEOUT_MS_MAX}."
         )
+    return value
+
+
+def _max_staleness_ms(headers: Mapping[str, str]) -> int:
+    value = _integer(headers, "x-max-staleness-ms") or 0
+    if not 0 <= value <= STALENESS_MS_MAX:
+        raise _invalid_header("x-max-staleness-ms", f"Must be between 0 and {STALENESS_MS_MAX}.")
     return value
 
 

@@ -243,6 +243,7 @@ class Routes:
             hints=options.hints,
             typecheck_unspecified=options.typecheck is None,
             source=source,
+            max_staleness_ms=options.max_staleness_ms,
         )
         request.cancel = self._database.submit(query, reply)
 

@@ -464,6 +464,10 @@ class Member:
             return NO_MEMBER
         return leader
 
+    @property
+    def stored(self) -> tuple[int, int]:
+        return self.state.stored, self.state.last_ts
+
     def is_read_only(self, query: Query) -> bool:
         return self.state.is_read_only(query)
 

@@ -174,6 +174,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "queries_pending", "Queries waiting for evaluation or commit.", member.router.pending_count
     )
+    yield _counter(
+        "stale_reads",
+        "Bounded-staleness reads that were served without contacting the leader.",
+        member.router.stale_reads.served_total,
+    )
     yield _gauge(
         "code_cache_bytes",
         "Estimated memory of the cached queries and stored code.",

@@ -59,6 +59,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     is_probe: bool = False
     tenant: Tenant = ROOT_TENANT  # set by the member that received the request
     source: str = ""  # the client's IP address, for the audit log
+    max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
 
 
 class NotReadOnly(Exception):

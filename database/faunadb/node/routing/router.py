@@ -42,6 +42,7 @@ from faunadb.node.routing.messages import (
     ReadPoint,
     ReadPointRequest,
 )
+from faunadb.node.routing.staleness import StaleReads
 from faunadb.node.run_queue import Work
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Random
@@ -74,6 +75,11 @@ class LocalMember(Protocol):
 
     @property
     def own_id(self) -> MemberId: ...
+
+    @property
+    def stored(self) -> tuple[int, int]:
+        """The last log index in this member's store, and the last transaction's timestamp."""
+        ...
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
@@ -125,6 +131,8 @@ class _ReadBatch(msgspec.Struct, frozen=True):
 
     leader: MemberId
     reads: list[int]
+    requested_s: float
+    issues_timestamps: bool  # false if all the reads are probes
 
 
 class Router:
@@ -149,6 +157,7 @@ class Router:
         self._unsent: list[int] = []  # calls waiting for a reachable leader
         self._reads: list[int] = []  # calls that need a read point at the end of this batch
         self._read_batches: dict[int, _ReadBatch] = {}
+        self.stale_reads = StaleReads()
 
     @property
     def pending_count(self) -> int:
@@ -194,20 +203,26 @@ class Router:
 
     def flush_batch(self) -> None:
         """Request the read points for all reads of the current batch in one message."""
-        if not self._reads:
-            return
-        reads, self._reads = self._reads, []
-        self._request_read_points(reads)
+        if self._reads:
+            reads, self._reads = self._reads, []
+            self._request_read_points(reads)
+        stale_reads = self.stale_reads
+        if stale_reads.is_renewing and stale_reads.is_renewal_due(self._clock.monotonic_s()):
+            self._request_timestamps([], count=1, highest=0)
 
     def _request_read_points(self, reads: list[int]) -> None:
         reads = [read for read in reads if read in self._pending]
-        if not reads:
-            return
-        highest = max(self._pending[read].query.last_txn_ts for read in reads)
-        count = sum(not self._pending[read].query.is_probe for read in reads)
-        leader = self._local.leader
+        if reads:
+            highest = max(self._pending[read].query.last_txn_ts for read in reads)
+            count = sum(not self._pending[read].query.is_probe for read in reads)
+            self._request_timestamps(reads, count, highest)
+
+    def _request_timestamps(self, reads: list[int], count: int, highest: int) -> None:
+        leader, now_s = self._local.leader, self._clock.monotonic_s()
         call = self._next_call()
-        self._read_batches[call] = _ReadBatch(leader, reads)
+        self._read_batches[call] = _ReadBatch(leader, reads, now_s, count > 0)
+        if count:
+            self.stale_reads.requested(now_s)
         if leader == self._local.own_id:
             self._local.read_point(count, highest, lambda p: self._on_read_point(call, p))
             return
@@ -283,6 +298,8 @@ class Router:
 
     def _dispatch(self, call: int) -> None:
         pending = self._pending[call]
+        if pending.query.max_staleness_ms and pending.read_only and self._read_stale(call):
+            return
         leader = self._local.leader
         if not leader:
             self._unsent.append(call)
@@ -298,6 +315,15 @@ class Router:
             )
         else:
             self._forward(call, pending, leader)
+
+    def _read_stale(self, call: int) -> bool:
+        """Evaluate a read without the leader, or return False if its bound cannot be proven."""
+        index, last_ts = self._local.stored
+        query, now_s = self._pending[call].query, self._clock.monotonic_s()
+        ts = self.stale_reads.timestamp(query, now_s, index, last_ts)
+        if ts is not None:
+            self._read_at(call, ReadPoint(call, ts, index))
+        return ts is not None
 
     def _forward(self, call: int, pending: _Pending, leader: MemberId) -> None:
         remaining_ms = int((pending.deadline_s - self._clock.monotonic_s()) * 1000)
@@ -338,6 +364,9 @@ class Router:
             for read in reads:
                 self._retry(read)
         else:
+            if batch and batch.issues_timestamps:
+                stored, _ = self._local.stored
+                self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, stored)
             ts = point.ts
             for read in reads:
                 is_probe = self._pending[read].query.is_probe
@@ -423,6 +452,8 @@ def _unanswered_error(pending: _Pending, now_s: float, reason: str) -> FaunaErro
         return OutcomeUnknown(
             f"{reason} The outcome is unknown: check whether the write was applied."
         )
+    if pending.read_only and (bound_ms := pending.query.max_staleness_ms):
+        reason += f" This member cannot prove that its data is at most {bound_ms} ms old."
     if now_s >= pending.deadline_s:
         return DeadlineExceeded(f"{reason} Nothing was applied.")
     return TooManyPending(f"{reason} Nothing was applied.", retry_after_s=1)

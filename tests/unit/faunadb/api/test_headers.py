@@ -85,6 +85,8 @@ def test_request_id_without_attempt_counts_as_a_retry(
         ("x-query-timeout-ms", "600001", "Must be less than or equal to 600000."),
         ("x-max-contention-retries", "8", "Must be between 0 and 7."),
         ("x-max-contention-retries", "1.5", "Invalid number '1.5'."),
+        ("x-max-staleness-ms", "60001", "Must be between 0 and 60000."),
+        ("x-max-staleness-ms", "-1", "Must be between 0 and 60000."),
         ("x-query-tags", "a=b,a=c", "duplicate key"),
         ("x-query-tags", "a", "invalid tags"),
         ("x-query-tags", "a=", "invalid tags"),

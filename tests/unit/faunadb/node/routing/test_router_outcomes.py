@@ -44,6 +44,8 @@ Body = bytes
 class FakeMember:
     """A fake member around a `Router` that records sent messages and local evaluations."""
 
+    stored = (0, 0)
+
     own_id = ME
 
     def __init__(self, leader: MemberId = OTHER) -> None:
