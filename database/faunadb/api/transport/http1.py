@@ -348,7 +348,7 @@ class Http1:
         http2.start_upgraded_stream(request, streaming)
         return True
 
-    def _begin_stream(self, streaming: StreamingResponse, trace: str) -> None:
+    def _begin_stream(self, streaming: StreamingResponse, trace: bytes) -> None:
         """Start a chunked response, which is the last one on this connection."""
         if self._transport.is_closing() or self._eof_received:
             streaming.stream.lost()
@@ -357,7 +357,7 @@ class Http1:
         self._finished = True
         self._drop()
         self._stream = streaming.stream
-        lines = (*streaming.headers, ("traceparent", trace))
+        lines = (*streaming.headers, ("traceparent", trace.decode()))
         end = b"transfer-encoding: chunked\r\nconnection: close\r\n\r\n"
         self._transport.write(_head(streaming.status, lines) + end)
         streaming.stream.begin(self)
@@ -386,7 +386,7 @@ class Http1:
     # ------------------------------------------------------------ complete responses
 
     def _respond(
-        self, response: Response, method: str, *, keep_alive: bool, trace: str = ""
+        self, response: Response, method: str, *, keep_alive: bool, trace: bytes = b""
     ) -> None:
         self._responding = False
         if self._transport.is_closing():
@@ -397,7 +397,7 @@ class Http1:
         head = _cached_head(response.status, response.headers)
         end = b"content-length: %d\r\n%s%s\r\n" % (
             len(response.body),
-            b"traceparent: %s\r\n" % trace.encode() if trace else b"",
+            b"traceparent: %s\r\n" % trace if trace else b"",
             b"" if keep else b"connection: close\r\n",
         )
         body = b"" if method == "HEAD" else response.body

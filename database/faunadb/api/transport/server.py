@@ -18,13 +18,13 @@ from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.routes import Routes
 from faunadb.api.streams import Streams
+from faunadb.api.transport.frame_scanner import PREFACE
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.net.listener import Listener, OnAuthenticated
 
-_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _SWEEP_S = 1.0
 _WRITE_BUFFER_BYTES = 256 * 1024  # above this, backpressure pauses the connection
 
@@ -151,7 +151,7 @@ class _Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._protocol is None:
             data = self._first_bytes = self._first_bytes + data
-            if len(data) < len(_PREFACE) and _PREFACE.startswith(data):
+            if len(data) < len(PREFACE) and PREFACE.startswith(data):
                 return
             self._first_bytes = b""
             self._select_protocol(data)
@@ -159,7 +159,7 @@ class _Connection(asyncio.Protocol):
 
     def _select_protocol(self, first_bytes: bytes) -> None:
         assert self._transport is not None
-        if first_bytes.startswith(_PREFACE):
+        if first_bytes.startswith(PREFACE):
             self._switch(Http2(self._state, self._transport, self._intake))
             return
         http1 = Http1(self._state, self._transport, self._intake, self._switch)

@@ -7,14 +7,16 @@ a new trace ID is generated. The server records no spans, so the sampled flag is
 """
 
 import re
+from binascii import hexlify
 from random import getrandbits  # trace IDs need not be unpredictable
 
 _TRACE = re.compile(r"[0-9a-fA-F]{2}-([0-9a-fA-F]{32})-[0-9a-fA-F]{16}-[0-9a-fA-F]{2}")
 
 
-def response_traceparent(request_traceparent: str | None) -> str:
+def response_traceparent(request_traceparent: str | None) -> bytes:
     """Return the `traceparent` header for the response, given that of the request or None."""
     found = None if request_traceparent is None else _TRACE.fullmatch(request_traceparent)
     if found is None:
-        return f"00-{getrandbits(128):032x}-{getrandbits(64):016x}-00"
-    return f"00-{found[1].lower()}-{getrandbits(64):016x}-00"
+        digits = hexlify(getrandbits(192).to_bytes(24))
+        return b"00-%b-%b-00" % (digits[:32], digits[32:])
+    return b"00-%b-%016x-00" % (found[1].lower().encode(), getrandbits(64))

@@ -15,7 +15,7 @@ from hyperframe.frame import ContinuationFrame, HeadersFrame, PingFrame, RstStre
 from faunadb.api.limits import MIB, Limits
 from faunadb.api.transport import intake
 from faunadb.api.transport.http1 import Http1
-from faunadb.api.transport.http2 import _GracefulConnection
+from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.upload import Upload
 from faunadb.model.codec import QueryResponse
 from support.http_client import (
@@ -150,7 +150,7 @@ def test_buffers_of_a_closed_connection_are_freed_without_the_garbage_collector(
     """A member collects its oldest generation very rarely."""
 
     def count() -> int:
-        return sum(type(each) in (Http1, Upload, _GracefulConnection) for each in gc.get_objects())
+        return sum(type(each) in (Http1, Http2, Upload) for each in gc.get_objects())
 
     gc.collect()
     gc.disable()
@@ -254,4 +254,4 @@ def test_client_cannot_enlarge_the_table_of_response_headers(server: ServerThrea
         client.flush()
         client.receive_until(h2.events.StreamEnded)
 
-        assert 64 * 1024 == client.h2.decoder.header_table_size
+        assert 4096 == client.h2.decoder.header_table_size

@@ -20,7 +20,6 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
-from faunadb.api.transport.http2 import _GracefulConnection
 from support.http_client import (
     HANG_S,
     H2Client,
@@ -494,13 +493,16 @@ def test_request_body_may_follow_client_goaway(server: ServerThread) -> None:
         client.receive_until(h2.events.StreamEnded)
 
 
-def test_goaway_keeps_a_response_that_is_not_flushed_yet() -> None:
-    connection = _GracefulConnection(h2.config.H2Configuration(client_side=False))
-    connection.initiate_connection()  # queues a frame, as a response does
+def test_goaway_keeps_a_response_that_is_not_flushed_yet(server: ServerThread) -> None:
+    with connected(server) as sock:
+        client = H2Client(sock)
+        client.begin()
+        client.send_query("1")
 
-    connection.receive_data(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\x08\x07\0" + bytes(4 + 8))
+        sock.sendall(client.h2.data_to_send() + b"\0\0\x08\x07\0" + bytes(4 + 8))
 
-    assert connection.data_to_send()
+        events = client.h2.receive_data(until_closed(sock))
+        assert any(isinstance(event, h2.events.StreamEnded) for event in events)
 
 
 def test_response_respects_a_small_flow_control_window(server: ServerThread) -> None:
