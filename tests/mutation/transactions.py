@@ -102,7 +102,7 @@ MUTATIONS = (
     Mutation(
         name="range read conflicts only on the keys that it found",
         file="store/buffer.py",
-        old="        span.start, span.end = start, end\n",
+        old="        span.last = None\n",
         new="",
         test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict",
     ),

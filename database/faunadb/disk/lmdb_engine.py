@@ -32,7 +32,7 @@ from crc32c import crc32c
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Description, Usage
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace.ports import Reader
+from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
 MAP_BYTES = 1 << 40
 READERS_MAX = 512
@@ -44,6 +44,8 @@ CHECK_POLL_S = 0.1  # interval between cancellation checks
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
 CRC_BYTES = 4
+_CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
+_AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 _pack_crc = struct.Struct("<I").pack
 
 _READ = os.O_RDONLY | os.O_CLOEXEC
@@ -342,7 +344,7 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     Keys must ascend, or the scan could loop forever.
     """
     count, size, last = 0, 0, after
-    for key, value in _iterate(txn, after, None, reverse=False):
+    for key, value in _scan(txn, after, None, reverse=False):
         if key == after:
             continue
         if key < last or txn.get(key) is None:
@@ -419,39 +421,37 @@ def _open_copy(path: Path) -> Any:
 def _scan(
     txn: Any, start: bytes, end: bytes | None, *, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
+    """Yield verified pairs. This loop runs for each key of each scan, so it calls no helper."""
+    end = _AFTER_ALL_KEYS if end is None else end
     try:
-        yield from _iterate(txn, start, end, reverse=reverse)
+        for key, stored in _pairs_from(txn.cursor(), start, end, reverse=reverse):
+            if key < start if reverse else key >= end:
+                return
+            value = stored[_VALUE]
+            if stored[_CRC] != _pack_crc(crc32c(value, crc32c(key))):
+                raise _checksum_mismatch(key)
+            yield key, value
     except _CORRUPTION_ERRORS as error:
         raise _as_corrupt(error) from error
 
 
-def _iterate(
-    txn: Any, start: bytes, end: bytes | None, *, reverse: bool
-) -> Iterator[tuple[bytes, bytes]]:
-    cursor = txn.cursor()
+def _pairs_from(cursor: Any, start: bytes, end: bytes, *, reverse: bool) -> Any:
+    """Return the stored pairs from `start` onwards, or backwards from before `end`."""
     if reverse:
-        found = cursor.set_range(end) if end is not None else False
-        at_last = cursor.prev() if found else cursor.last()
-        if not at_last:
-            return
-        for key, stored in cursor.iterprev(keys=True, values=True):
-            if key < start:
-                return
-            yield key, _verified_value(key, stored)
-        return
-    if not (cursor.set_range(start) if start else cursor.first()):
-        return
-    for key, stored in cursor.iternext(keys=True, values=True):
-        if end is not None and key >= end:
-            return
-        yield key, _verified_value(key, stored)
+        found = end is not _AFTER_ALL_KEYS and cursor.set_range(end)
+        return cursor.iterprev() if (cursor.prev() if found else cursor.last()) else ()
+    return cursor.iternext() if (cursor.set_range(start) if start else cursor.first()) else ()
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:
     value = stored[CRC_BYTES:]
     if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:
-        raise Corrupt("state", f"the value of key {key.hex()} does not match its checksum")
+        raise _checksum_mismatch(key)
     return value
+
+
+def _checksum_mismatch(key: bytes) -> Corrupt:
+    return Corrupt("state", f"the value of key {key.hex()} does not match its checksum")
 
 
 def _as_corrupt(error: Exception) -> Corrupt:

@@ -55,16 +55,11 @@ class Stats(msgspec.Struct, frozen=True):
 
 
 class EvaluationResult(msgspec.Struct, frozen=True):
-    """The result, log and cost of a query.
-
-    `valid_before` is the earliest `ttl` among the documents read, in microseconds, or None if none
-    of them expires.
-    """
+    """The result, log and cost of a query."""
 
     result: Result
     log: tuple[LogLine, ...]
     stats: Stats
-    valid_before: int | None
 
 
 def run(
@@ -111,7 +106,7 @@ def run(
     finally:
         budget.spent = budget.steps_max - rt.steps_left
     stats = reported_stats(rt, budget.spent)
-    return EvaluationResult(result, _log_lines(rt), stats, rt.valid_before)
+    return EvaluationResult(result, _log_lines(rt), stats)
 
 
 def reported_stats(rt: Runtime, steps: int) -> Stats:

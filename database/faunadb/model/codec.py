@@ -19,6 +19,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 import struct
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import msgspec
@@ -91,6 +92,36 @@ def decode_fields(data: bytes | memoryview) -> Fields:
     value = decode_value(data)
     if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
         raise Malformed("not an object")
+    return value
+
+
+def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]:
+    """Return a function that decodes the fields `names` of an object and skips all others.
+
+    The names must be identifiers. A missing field is None. The function raises `Malformed` for
+    invalid data, and if one of the fields contains a `TransactionTime`.
+
+    >>> fields_decoder(["b", "x"])(encode_value({"a": [1], "b": Date(2)}))
+    (Date(2), None)
+    """
+    fields = [(f"f{n}", Any, msgspec.field(default=None, name=key)) for n, key in enumerate(names)]
+    selected = msgspec.defstruct("Selected", fields, gc=False)  # type: ignore[arg-type]
+    decode = msgspec.msgpack.Decoder(selected, ext_hook=_from_ext_resolved).decode
+    as_tuple = msgspec.structs.astuple
+
+    def decode_selected(data: bytes) -> tuple[Value, ...]:
+        try:
+            return as_tuple(decode(data))
+        except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
+            raise Malformed(f"cannot decode fields: {error}") from error
+
+    return decode_selected
+
+
+def _from_ext_resolved(code: int, data: memoryview) -> Any:
+    value = _from_ext(code, data)
+    if type(value) is TransactionTime:
+        raise Malformed("the value depends on the timestamp of its version")
     return value
 
 

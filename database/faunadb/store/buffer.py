@@ -20,7 +20,7 @@ from faunadb.store.dead_ranges import DeadRanges, Range
 from faunadb.store.effects import ReadSet
 from faunadb.store.index_entries import Entry
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import BUFFERED, LIVE, Pair, Version
 from faunadb.store.keyspace.ports import Reader
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
@@ -30,12 +30,30 @@ DEAD_RUNS_MAX = 64  # Per query.
 
 
 class _Span:
-    """The [start, end) range that a scan has consumed so far."""
+    """A scan of [start, end), and the key of the `last` version that it has returned.
 
-    __slots__ = ("end", "start")
+    `last` is empty before the first version, and None once the query depends on the whole range.
+    `provisional` holds the prefixes in the range whose final position is not known yet.
+    """
 
-    def __init__(self, start: bytes, end: bytes) -> None:
-        self.start, self.end = start, end
+    __slots__ = ("end", "last", "provisional", "reverse", "start")
+
+    def __init__(self, start: bytes, end: bytes, *, reverse: bool = False) -> None:
+        self.start, self.end, self.reverse = start, end, reverse
+        self.last: bytes | None = None
+        self.provisional: Sequence[bytes] = ()
+
+    def consumed(self) -> Range:
+        """Return the range on which the scan's results so far depend."""
+        if self.last is None:
+            return self.start, self.end
+        if not self.last:
+            return self.start, self.start
+        prefix = self.last[: -keys.SUFFIX_BYTES]
+        low, high = (prefix, self.end) if self.reverse else (self.start, keys.after(prefix))
+        if any(low <= entry < high for entry in self.provisional):
+            return self.start, self.end
+        return low, high
 
 
 ReadState = tuple[set[bytes], list[_Span], int | None]  # Points, ranges and the earliest TTL.
@@ -92,9 +110,13 @@ class Buffer:
     def visible(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
         found = self.current(prefix)
-        return found if found is not None and self._check_visible(found) else None
+        return found if found is not None and self._check_visible(found.raw) else None
 
     def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
+        """Yield the result of `live_pairs` as versions."""
+        return map(mvcc.as_version, self.live_pairs(start, end, reverse=reverse))
+
+    def live_pairs(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Pair]:
         """Yield the visible versions in [start, end) and record the range as it is consumed.
 
         A buffered index entry whose key depends on the transaction's timestamp has only a
@@ -103,19 +125,28 @@ class Buffer:
         """
         if start >= end:
             return
-        span = _Span(end, end) if reverse else _Span(start, start)
+        span = _Span(start, end, reverse=reverse)
+        span.last = b""
         self._spans.append(span)
-        covers_whole_range = False
-        for found in self._merged(start, end, reverse=reverse):
-            if covers_whole_range or self._is_provisional(found):
-                span.start, span.end, covers_whole_range = start, end, True
-            elif reverse:
-                span.start = found.prefix
+        # A run of dead stored versions lies between `run_after` and `last_dead`. A buffered write
+        # ends it, because it may hide a live stored version and may never commit.
+        run_after, last_dead, dead_count = b"", b"", 0
+        for pair in self._merged(span):
+            key, raw = pair
+            if raw[0] == LIVE or self._check_visible(raw):
+                if dead_count:
+                    self._record_dead_run(span, run_after, last_dead, dead_count)
+                    dead_count = 0
+                span.last = run_after = key
+                yield pair
+            elif key.endswith(BUFFERED):
+                self._record_dead_run(span, run_after, last_dead, dead_count)
+                run_after, dead_count = key, 0
             else:
-                span.end = keys.after(found.prefix)
-            if self._check_visible(found):
-                yield found
-        span.start, span.end = start, end
+                last_dead, dead_count = key, dead_count + 1
+        if dead_count:
+            self._record_dead_run(span, run_after, last_dead, dead_count)
+        span.last = None
 
     def record_range_read(self, start: bytes, end: bytes) -> None:
         """Add [start, end) to the read set, for a read that bypasses this buffer."""
@@ -158,49 +189,40 @@ class Buffer:
         """Return the read set so far, including the consumed part of unfinished scans."""
         if not self._spans:
             return ReadSet(frozenset(self._points))
-        ranges = [(span.start, span.end) for span in self._spans if span.start < span.end]
+        ranges = [(low, high) for low, high in map(_Span.consumed, self._spans) if low < high]
         ranges.sort()  # in the worker, so that validation need not sort on the event loop
         return ReadSet(frozenset(self._points), tuple(ranges))
 
-    def _is_provisional(self, found: Version) -> bool:
-        own = self.own.get(found.prefix) if found.ts is None else None
-        return own is not None and own.deferred is not None
-
-    def _merged(self, start: bytes, end: bytes, *, reverse: bool) -> Iterator[Version]:
-        stored = self._stored_live(start, end, reverse=reverse)
+    def _merged(self, span: _Span) -> Iterator[Pair]:
+        """Return the newest stored or buffered version of each prefix, even if it is dead."""
+        start, end, reverse, known = span.start, span.end, span.reverse, self._known_dead
+        if known:
+            gaps = known.gaps(start, end)
+            stored: Iterator[Pair] = chain.from_iterable(
+                mvcc.newest_pairs(self.reader, low, high, self.ts, reverse=reverse)
+                for low, high in (reversed(gaps) if reverse else gaps)
+            )
+        else:
+            stored = mvcc.newest_pairs(self.reader, start, end, self.ts, reverse=reverse)
         own = self._own_between(start, end)
         if not own:
             return stored
         if reverse:
             own.reverse()
-        own_versions = [Version(prefix, None, self.own[prefix].raw) for prefix in own]
-        return _merge(stored, own_versions, reverse=reverse)
+        # If the scan reaches any provisional entry, it has reached the first one.
+        span.provisional = [prefix for prefix in own if self.own[prefix].deferred is not None][:1]
+        buffered = [(prefix + BUFFERED, self.own[prefix].raw) for prefix in own]
+        return _merge(stored, buffered, reverse=reverse)
 
-    def _stored_live(self, start: bytes, end: bytes, *, reverse: bool) -> Iterator[Version]:
-        """Yield the stored versions in [start, end) that are live in the snapshot."""
-        ts, known = self.ts, self._known_dead
-        gaps = known.gaps(start, end) if known else [(start, end)]
-        last_live, last_dead, dead_count = b"", b"", 0
-
-        def end_run() -> None:
-            if dead_count < DEAD_RUN_KEYS_MIN or len(self.found_dead) >= DEAD_RUNS_MAX:
-                return
-            if reverse:
-                self.found_dead.append((last_dead, last_live or end))
-            else:
-                low = keys.after(last_live) if last_live else start
-                self.found_dead.append((low, keys.after(last_dead)))
-
-        for low, high in reversed(gaps) if reverse else gaps:
-            for found in mvcc.scan_newest(self.reader, low, high, ts, reverse=reverse):
-                if mvcc.is_live(found.raw, ts):
-                    if dead_count:
-                        end_run()
-                    last_live, dead_count = found.prefix, 0
-                    yield found
-                else:
-                    last_dead, dead_count = found.prefix, dead_count + 1
-        end_run()
+    def _record_dead_run(self, span: _Span, after: bytes, last: bytes, count: int) -> None:
+        """Add the dead versions that follow the key `after`, up to `last`, to `found_dead`."""
+        if count < DEAD_RUN_KEYS_MIN or len(self.found_dead) >= DEAD_RUNS_MAX:
+            return
+        after, last = after[: -keys.SUFFIX_BYTES], last[: -keys.SUFFIX_BYTES]
+        if span.reverse:
+            self.found_dead.append((last, after or span.end))
+        else:
+            self.found_dead.append((keys.after(after) if after else span.start, keys.after(last)))
 
     def _own_between(self, start: bytes, end: bytes) -> list[bytes]:
         if not self.own:
@@ -209,34 +231,34 @@ class Buffer:
             self._order = SortedList(self.own)
         return list(self._order.irange(start, end, (True, False)))
 
-    def _check_visible(self, found: Version) -> bool:
+    def _check_visible(self, raw: bytes) -> bool:
         """Return True if the version is visible, and lower `valid_before` to its TTL if so."""
-        ttl = mvcc.decode_ttl(found.raw)
-        if ttl is None:
-            return found.raw != mvcc.DELETED
-        if not found.live_at(self.ts):
+        until = mvcc.expiry_us(raw)
+        if until is None:
+            return raw != mvcc.DELETED
+        if until <= self.ts:
             return False
-        until = -(-ttl.nanos // 1000)
-        self.valid_before = min(until, self.valid_before or until)
+        if self.valid_before is None or until < self.valid_before:
+            self.valid_before = until
         return True
 
 
-def _merge(
-    stored: Iterator[Version], own: Sequence[Version], *, reverse: bool
-) -> Iterator[Version]:
+def _merge(stored: Iterator[Pair], own: Sequence[Pair], *, reverse: bool) -> Iterator[Pair]:
     """Merge two sorted sequences. A buffered version hides a stored one with the same prefix."""
     remaining = iter(own)
-    own_version = next(remaining, None)
-    for found in stored:
-        while own_version is not None and (
-            own_version.prefix > found.prefix if reverse else own_version.prefix < found.prefix
-        ):
-            yield own_version
-            own_version = next(remaining, None)
-        if own_version is not None and own_version.prefix == found.prefix:
-            yield own_version
-            own_version = next(remaining, None)
+    buffered = next(remaining, None)
+    for pair in stored:
+        if buffered is None:
+            yield pair
+            continue
+        key = pair[0][: -keys.SUFFIX_BYTES] + BUFFERED
+        while buffered is not None and (buffered[0] > key if reverse else buffered[0] < key):
+            yield buffered
+            buffered = next(remaining, None)
+        if buffered is not None and buffered[0] == key:
+            yield buffered
+            buffered = next(remaining, None)
         else:
-            yield found
-    if own_version is not None:
-        yield from chain((own_version,), remaining)
+            yield pair
+    if buffered is not None:
+        yield from chain((buffered,), remaining)

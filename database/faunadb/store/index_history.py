@@ -14,7 +14,7 @@ from faunadb.model.schema import CollectionDefinition, IndexDefinition
 from faunadb.store.documents import decode_document
 from faunadb.store.index_entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import Pair, Version
 from faunadb.store.keyspace.ports import Reader
 
 VERSIONS_MAX = 1000  # The scan cannot be interrupted. This many versions take under 20 ms.
@@ -22,7 +22,7 @@ VERSIONS_MAX = 1000  # The scan cannot be interrupted. This many versions take u
 
 def historical_entries(
     reader: Reader, context: IndexContext, index: IndexDefinition, start: bytes, end: bytes
-) -> list[Version]:
+) -> list[Pair]:
     """Compute the entries in [start, end) as of `context.now_us`, in index order.
 
     Raises `invalid_request` if the collection has more than `VERSIONS_MAX` versions.
@@ -32,17 +32,18 @@ def historical_entries(
     if sum(1 for _ in islice(reader.scan(first, last), VERSIONS_MAX + 1)) > VERSIONS_MAX:
         raise _history_unavailable(context.coll, index)
     versions = mvcc.scan_newest(reader, first, last, context.now_us)
-    return sorted(one for one in _entries(context, index, versions) if start <= one.prefix < end)
+    return sorted(one for one in _entries(context, index, versions) if start <= one[0] < end)
 
 
 def _entries(
     context: IndexContext, index: IndexDefinition, versions: Iterator[Version]
-) -> Iterator[Version]:
+) -> Iterator[Pair]:
     for version in versions:
+        assert version.ts is not None
         if version.live_at(context.now_us):
             entries = compute_entries(context, index, decode_document(version, context.coll))
             for prefix, entry in entries.items():
-                yield Version(prefix, version.ts, entry.raw)
+                yield prefix + keys.suffix(version.ts), entry.raw
 
 
 def _history_unavailable(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:

@@ -49,9 +49,10 @@ from faunadb.store.index_entries import (
 from faunadb.store.index_history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import Pair, Version
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
+from faunadb.store.rows import DocumentRows, IndexRows
 
 # About 400 days, chosen so that the hour, minute and second differ too.
 TIME_PROBE_OFFSET_US = 34_587_197_123_457
@@ -199,9 +200,23 @@ class QueryView:
         at: int | None = None,
     ) -> Iterator[Document]:
         """Yield the documents of a collection in ID order. Only the `id` of a bound is used."""
+        rows = self.rows(coll, lower=lower, upper=upper, reverse=reverse, at=at)
+        for _, row in rows:
+            yield rows.document(row)
+
+    def rows(
+        self,
+        coll: int,
+        *,
+        lower: Bound | None = None,
+        upper: Bound | None = None,
+        reverse: bool = False,
+        at: int | None = None,
+    ) -> DocumentRows:
+        """Return the documents that `scan` yields, without decoding them."""
         start, end = collection_range(self.schema.scope, coll, lower, upper)
-        for found in self._live(start, end, reverse=reverse, past=self._historical_ts(at, coll)):
-            yield self._document(found, coll)
+        pairs = self._live(start, end, reverse=reverse, past=self._historical_ts(at, coll))
+        return DocumentRows(pairs, self.schema.collections.get(coll), self)
 
     def scan_index(
         self,
@@ -213,16 +228,31 @@ class QueryView:
         upper: Bound | None = None,
         reverse: bool = False,
         at: int | None = None,
-        charge: Callable[[], None] | None = None,
     ) -> Iterator[IndexEntry]:
-        """Yield the index entries with exactly these terms, in index order or reversed.
+        """Yield the index entries with exactly these terms, in index order or reversed."""
+        rows = self.index_rows(index, coll, terms, lower=lower, upper=upper, reverse=reverse, at=at)
+        yield from rows.entries(coll)
+
+    def index_rows(
+        self,
+        index: IndexDefinition,
+        coll: int,
+        terms: Sequence[Value],
+        *,
+        lower: Bound | None = None,
+        upper: Bound | None = None,
+        reverse: bool = False,
+        at: int | None = None,
+        charge: Callable[[], None] | None = None,
+    ) -> IndexRows:
+        """Return the entries that `scan_index` yields, without decoding them.
 
         `charge` is called for each entry with a truncated key, which must be sorted in memory.
         """
         assert len(terms) == len(index.terms)
         check_collation(index)
         if terms and all(term is None for term in terms):
-            return
+            return IndexRows(iter(()))
         now = Time.from_micros(self._buffer.ts)
         resolved_terms = [resolved(term, now) for term in terms]
         head = keys.terms_prefix(self.schema.scope, index.id, resolved_terms)
@@ -237,34 +267,31 @@ class QueryView:
                 self._buffer.reader, context, index, bounds.start, bounds.end
             )
             entries = reversed(computed) if reverse else iter(computed)
-        descending = [item.descending for item in index.values]
 
-        def full_position(found: Version) -> bytes:
+        def full_position(pair: Pair) -> bytes:
             if charge is not None:
                 charge()
+            found = mvcc.as_version(pair)
             values = mvcc.decode_values(
                 found.raw, self._buffer.ts if found.ts is None else found.ts
             )
+            descending = [item.descending for item in index.values]
             return order_keys(values, descending) + found.prefix[-keys.ID_BYTES :]
 
         counted = self._count_bytes_read(entries)
-        for found in in_order(counted, bounds, full_position, len(head), reverse=reverse):
-            values = mvcc.decode_values(found.raw, found.ts)
-            yield IndexEntry(values, coll, keys.entry_doc_id(found.prefix), found.ts)
+        return IndexRows(in_order(counted, bounds, full_position, len(head), reverse=reverse))
 
-    def _count_bytes_read(self, entries: Iterator[Version]) -> Iterator[Version]:
-        for found in entries:
-            self.bytes_read += len(found.prefix) + len(found.raw)
-            yield found
+    def _count_bytes_read(self, entries: Iterator[Pair]) -> Iterator[Pair]:
+        for pair in entries:
+            self.bytes_read += len(pair[0]) - keys.SUFFIX_BYTES + len(pair[1])
+            yield pair
 
-    def _live(
-        self, start: bytes, end: bytes, *, reverse: bool, past: int | None
-    ) -> Iterator[Version]:
+    def _live(self, start: bytes, end: bytes, *, reverse: bool, past: int | None) -> Iterator[Pair]:
         if past is None:
-            return self._buffer.live(start, end, reverse=reverse)
+            return self._buffer.live_pairs(start, end, reverse=reverse)
         self._record_historical_read(past, start, end)
-        found = mvcc.scan_newest(self._buffer.reader, start, end, past, reverse=reverse)
-        return (version for version in found if version.live_at(past))
+        found = mvcc.newest_pairs(self._buffer.reader, start, end, past, reverse=reverse)
+        return (pair for pair in found if pair[1][0] == mvcc.LIVE or mvcc.is_live(pair[1], past))
 
     def _record_historical_read(self, past: int, start: bytes, end: bytes) -> None:
         if past > self._complete_through_us:  # A transaction at or before `past` may be in flight.

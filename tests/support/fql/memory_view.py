@@ -120,6 +120,25 @@ class MemoryDatabase:
         return MemoryView(self, self.clock, self.schema())
 
 
+class _Rows:
+    """The rows of a collection, which are documents, or of an index, which are lists of values."""
+
+    def __init__(self, rows: Iterator[tuple[int, Any]]) -> None:
+        self._rows = rows
+
+    def __iter__(self) -> Iterator[tuple[int, Any]]:
+        return self._rows
+
+    def counts(self) -> Iterator[int]:
+        return (1 for _ in self._rows)
+
+    def document(self, row: Document) -> Document:
+        return row
+
+    def decoder(self, names: Sequence[str]) -> Callable[[Document], list[Value]]:
+        return lambda row: [row.data.get(name) for name in names]
+
+
 class MemoryView:
     """One transaction on a `MemoryDatabase`."""
 
@@ -203,6 +222,12 @@ class MemoryView:
     ) -> Iterator[Document]:
         documents = [d for d in self._documents(coll, at) if _id_in_bounds(d.id, lower, upper)]
         yield from reversed(documents) if reverse else documents
+
+    def rows(self, coll: int, **options: Any) -> "_Rows":
+        return _Rows((document.id, document) for document in self.scan(coll, **options))
+
+    def index_rows(self, *args: Any, **options: Any) -> "_Rows":
+        return _Rows((entry.id, list(entry.values)) for entry in self.scan_index(*args, **options))
 
     def scan_index(
         self,

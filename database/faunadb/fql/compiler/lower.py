@@ -54,7 +54,7 @@ from faunadb.fql.runtime.stack_traces import (
     with_null_origin,
     with_site,
 )
-from faunadb.fql.runtime.state import Code, Doc, Frame, Lambda, LambdaCode, Runtime
+from faunadb.fql.runtime.state import NOT_SCANNED, Code, Doc, Frame, Lambda, LambdaCode, Runtime
 from faunadb.fql.syntax.nodes import (
     Array,
     At,
@@ -471,7 +471,9 @@ def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
         if rt.hints is not None and type(this) is Doc:
             rt.hints.on_field_read(rt, this, name, site)
         try:
-            value = get_member(rt, this, name)
+            scan = this.scan if type(this) is Doc else None
+            if scan is None or (value := scan.field(rt, this, name)) is NOT_SCANNED:
+                value = get_member(rt, this, name)
         except QueryError as error:
             if error.span == NO_SPAN and type(this) is Doc and error.code in _RECEIVER_ERRORS:
                 raise with_site(error, scope.site(receiver.span)) from None
@@ -630,7 +632,7 @@ def _bang(code: Code, receiver: _Receiver, link: Bang, scope: Scope) -> Code:
                 else "empty set"
             )
             raise null_value_error(site, nulls, reason)
-        if type(value) is Doc:
+        if type(value) is Doc and (value.scan is None or not value.scan.is_current(rt)):
             try:
                 read_existing(rt, value, None)
             except QueryError as error:

@@ -14,7 +14,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.runtime.calls import is_callable
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.documents import MODULES, document_field, read, read_existing
+from faunadb.fql.runtime.documents import MODULES, document_field, exists, read_existing
 from faunadb.fql.runtime.errors import (
     null_access,
     out_of_bounds,
@@ -218,7 +218,7 @@ def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
 
 def is_null(rt: Runtime, value: Any) -> bool:
     """Return whether `??` and `?.` treat a value as null, as they do a missing document."""
-    return value is None or (type(value) is Doc and read(rt, value) is None)
+    return value is None or (type(value) is Doc and not exists(rt, value))
 
 
 def null_has_member(value: Doc | None, name: str, *, called: bool) -> bool:

@@ -10,7 +10,7 @@ error.
 from typing import Any
 
 from faunadb.fql.executor.sets import MapSet
-from faunadb.fql.runtime.documents import read
+from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.state import (
     Collection,
     Doc,
@@ -28,7 +28,7 @@ def project(rt: Runtime, value: Any, function: Lambda) -> Any:
     if kind is dict or kind is Module or kind is Collection:
         return rt.call(function, (value,))
     if kind is Doc:
-        return None if read(rt, value) is None else rt.call(function, (value,))
+        return rt.call(function, (value,)) if exists(rt, value) else None
     if kind is list:
         return [rt.call(function, (item,)) for item in value]
     if isinstance(value, SetValue):

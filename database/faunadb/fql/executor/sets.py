@@ -24,6 +24,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from faunadb.fql.executor.scans import (
+    INDEX_ROW_STEPS,
+    CollectionScan,
+    IndexScan,
+    count_rows,
+    is_unrestricted,
+)
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
@@ -32,10 +39,18 @@ from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value, read_at
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Doc, Runtime, SetValue
+from faunadb.fql.runtime.view import DocumentRows, IndexRows
 from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
 Elements = Iterator[tuple[Any, Any]]
+
+
+def _read_time(rt: Runtime, pinned: int | None) -> int | None:
+    """Return the time at which to read a set that was created with the time `pinned`."""
+    if pinned is not None:
+        return pinned
+    return rt.base_at if rt.base_at is not None else rt.at
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,15 +67,33 @@ class AllSet(SetValue):
     author: Context = field(compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        opened = self._open(rt, after)
+        if opened is None:
+            return iter(())
+        rows, reader, at = opened
+        if is_unrestricted(rt, reader, self.coll, at):
+            return CollectionScan(rt, reader, self.coll, at, rows).elements(rt, self.at)
+        return self._authorized(rt, rows, reader, at)
+
+    def count(self, rt: Runtime) -> int:
+        opened = self._open(rt, None)
+        if opened is None:
+            return 0
+        rows, reader, at = opened
+        if is_unrestricted(rt, reader, self.coll, at):
+            return count_rows(rt, reader, rows.counts(), ROW_STEPS)
+        return SetValue.count(self, rt)
+
+    def _open(self, rt: Runtime, after: Any) -> tuple[DocumentRows, Context, int | None] | None:
+        """Return the rows, their reader and the read time, or None if none can be readable."""
         if rt.effect_limit < READ:
             raise invalid_effect("Reading a set", READ, rt.effect_scope)
         if self.coll >= 1024 and self.coll not in rt.schema.collections:
             raise invalid_cursor()
-        pinned_ts = self.at if self.at is not None else rt.base_at
-        at = pinned_ts if pinned_ts is not None else rt.at
+        at = _read_time(rt, self.at)
         reader = rt.context_for(self.author)
         if not rt.run_as(reader, may_read_any, rt, self.coll, at):
-            return
+            return None
         if self.coll in ADMIN_ONLY_COLLECTIONS:
             rt.on_admin_data()
         lower = None if self.lower is None else Bound((), self.lower)
@@ -68,13 +101,20 @@ class AllSet(SetValue):
         if after is not None:
             resume_after = Bound((), after, exclusive=True)
             lower, upper = (lower, resume_after) if self.backward else (resume_after, upper)
-        view = rt.view.scan(self.coll, lower=lower, upper=upper, reverse=self.backward, at=at)
-        for document in view:
+        rows = rt.view.rows(self.coll, lower=lower, upper=upper, reverse=self.backward, at=at)
+        return rows, reader, at
+
+    def _authorized(
+        self, rt: Runtime, rows: DocumentRows, reader: Context, at: int | None
+    ) -> Elements:
+        """Decode each document and yield those that `reader` may read."""
+        for doc_id, row in rows:
+            document = rows.document(row)
             rt.charge(ROW_STEPS)
             rt.charge_bytes_read()
             doc = document_value(rt, document, self.at, at)
             if rt.run_as(reader, may_read, rt, doc, document, at):
-                yield doc, document.id
+                yield doc, doc_id
 
     def reverse(self) -> SetValue:
         return replace(self, backward=True)
@@ -97,13 +137,30 @@ class IndexSet(SetValue):
     origin: Any = field(default=None, compare=False)  # Used only for performance hints.
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        definition, rows, reader, at = self._open(rt, after)
+        if is_unrestricted(rt, reader, self.coll, at):
+            scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
+            found = scan.elements(rt, rows, self.at)
+        else:
+            found = self._authorized(rt, rows, reader, at)
+        return found if rt.hints is None else self._with_hints(rt, found, reader)
+
+    def count(self, rt: Runtime) -> int:
+        _, rows, reader, at = self._open(rt, None)
+        if rt.hints is None and is_unrestricted(rt, reader, self.coll, at):
+            return count_rows(rt, reader, rows.counts(), INDEX_ROW_STEPS)
+        return SetValue.count(self, rt)
+
+    def _open(
+        self, rt: Runtime, after: Any
+    ) -> tuple[IndexDefinition, IndexRows, Context, int | None]:
+        """Return the index, its rows, their reader and the read time."""
         if rt.effect_limit < READ:
             raise invalid_effect("Reading a set", READ, rt.effect_scope)
         definition = self.definition(rt)
         if definition is None:
             raise invalid_cursor()
-        pinned_ts = self.at if self.at is not None else rt.base_at
-        at = pinned_ts if pinned_ts is not None else rt.at
+        at = _read_time(rt, self.at)
         lower, upper = self.lower, self.upper
         if after is not None:
             resume_after = Bound(tuple(after[0]), after[1], exclusive=True)
@@ -113,20 +170,29 @@ class IndexSet(SetValue):
             rt.charge(ROW_STEPS)
             rt.charge_bytes_read()
 
-        entries = rt.view.scan_index(
+        rows = rt.view.index_rows(
             definition, self.coll, self.terms,
             lower=lower, upper=upper, reverse=self.backward, at=at, charge=charge_row,
         )  # fmt: skip
-        reader = rt.context_for(self.author)
-        reports_hints = rt.exact_stats or not reader.function_role
-        for entry in entries:
+        return definition, rows, rt.context_for(self.author), at
+
+    def _authorized(
+        self, rt: Runtime, rows: IndexRows, reader: Context, at: int | None
+    ) -> Elements:
+        """Read the document of each entry and yield those that `reader` may read."""
+        for doc_id, values in rows:
             rt.charge(READ_STEPS)
-            doc = Doc(entry.coll, entry.id, self.at, author=reader)
+            doc = Doc(self.coll, doc_id, self.at, author=reader)
             # The entry belongs to the version at `at`, so that version decides.
             if rt.run_as(reader, read_at, rt, doc, at) is not None:
-                if rt.hints is not None and reports_hints:
-                    rt.hints.on_index_result(self, doc)
-                yield doc, [list(entry.values), entry.id]
+                yield doc, [values, doc_id]
+
+    def _with_hints(self, rt: Runtime, found: Elements, reader: Context) -> Elements:
+        reports_hints = rt.exact_stats or not reader.function_role
+        for doc, position in found:
+            if rt.hints is not None and reports_hints:
+                rt.hints.on_index_result(self, doc)
+            yield doc, position
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
         coll = rt.schema.collections.get(self.coll)
@@ -198,9 +264,13 @@ class WhereSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        for value, position in self.source.elements(rt, after):
-            if set_predicate_holds(rt, self.function, value, self.at):
-                yield value, position
+        function, at = self.function, self.at
+        for element in self.source.elements(rt, after):
+            found = call_set_callback(rt, function, (element[0],), at)
+            if found is True:
+                yield element
+            elif found is not False and found is not None:
+                raise add_callback_frame(type_mismatch("Boolean", type_name(found)), function)
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())

@@ -4,7 +4,8 @@ A caller has either one built-in role or, if `Context.role` is "", the user-defi
 `Context.roles`. An action is allowed if any role allows it. Regardless of its roles, an identity
 may read its own credential, and read and delete all of its own tokens.
 
-Every version that a query sees passes through `may_read`, which judges exactly that version.
+Every version that a query sees passes through `may_read`, which judges exactly that version. A scan
+asks `may_read_all` first, which gives the same answer once if it cannot depend on the version.
 Writes check `require_privilege` first, and `authorize` once the predicate's arguments are known.
 Event streams and feeds check `may_list` when the source is created and opened. They check
 `may_read` on the document before and after each event, using a `Runtime` at the time of that event.
@@ -89,10 +90,26 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
         chooser = rt.context_for(past.author)
         if not rt.run_as(chooser, _may_read_version, rt, doc, document, at):
             return False
-    if not (doc.counted or context.function_role or rt.in_predicate):
+    if not doc.counted and counts_reads(rt):
         doc.counted = True
         rt.own_reads += 1
     return True
+
+
+def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
+    """Return whether `may_read` allows every version of a collection at `at`, with no predicate."""
+    if not _collection_grant(rt, _read_action(rt, at), coll).always:
+        return False
+    past = at if type(at) is ReadTime else rt.past_snapshot
+    if past is None or past.author is rt.context:
+        return True
+    chooser = rt.context_for(past.author)
+    return rt.run_as(chooser, _collection_grant, rt, _read_action(rt, at), coll).always
+
+
+def counts_reads(rt: Runtime) -> bool:
+    """Return whether the reads of the current context count as `Runtime.own_reads`."""
+    return not (rt.context.function_role or rt.in_predicate)
 
 
 def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:

@@ -105,6 +105,8 @@ def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int |
         rt.effect_limit, rt.effect_scope = READ, "set functions"
     rt.at = at if at is not None else rt.base_at
     try:
+        if type(function) is Lambda and function.code.parameters == len(args):
+            return rt.call(function, args)
         return call_value(rt, function, args)
     except QueryError as error:
         raise add_callback_frame(error, function) from None

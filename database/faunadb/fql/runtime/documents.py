@@ -6,7 +6,7 @@ of system collections expose the fields that `catalog.system_collections` stored
 `HIDDEN_FIELDS`.
 
 Note: use `read` for any document whose content reaches the caller. It checks the caller's
-privileges and the effect limit, and records the document's expiry.
+privileges and the effect limit.
 """
 
 from typing import Any
@@ -128,6 +128,11 @@ def lookup(rt: Runtime, doc: Doc) -> Document | None:
 def _lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     if doc.epoch == rt.epoch and doc.version_at == at:
         return doc.version
+    scan = doc.scan
+    if scan is not None:
+        if scan.epoch == rt.epoch and scan.at == at:
+            return scan.load(rt, doc)
+        doc.scan = None
     rt.charge(READ_STEPS)
     rt.reads += 1
     document: Document | None
@@ -146,8 +151,6 @@ def _lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
         rt.charge_bytes_read()
     doc.version = document
     doc.epoch, doc.version_at = rt.epoch, at
-    if document is not None and document.ttl is not None:
-        rt.record_expiry(document.ttl)
     return document
 
 
@@ -168,6 +171,11 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     if doc.name is not None:
         doc.id, doc.epoch = 0, -1  # The ID of a definition would reveal that it exists.
     return None
+
+
+def exists(rt: Runtime, doc: Doc) -> bool:
+    """Return whether `read` would find `doc`, without decoding a document that a scan has found."""
+    return (doc.scan is not None and doc.scan.is_current(rt)) or read(rt, doc) is not None
 
 
 def read_whole(rt: Runtime, doc: Doc) -> Document | None:
@@ -454,6 +462,4 @@ def document_value(
     doc.version = document
     doc.epoch, doc.version_at = rt.epoch, at if at is not None else version_at
     rt.reads += 1
-    if document.ttl is not None:
-        rt.record_expiry(document.ttl)
     return doc

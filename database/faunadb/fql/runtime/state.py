@@ -35,7 +35,7 @@ from faunadb.model.schema import (
     Schema,
     SystemCollection,
 )
-from faunadb.model.values import Ref, Time
+from faunadb.model.values import Ref
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
 PURE, OBSERVATION, READ, WRITE = range(4)
@@ -100,7 +100,7 @@ class Collection:
         return hash(("Collection", self.id))
 
 
-class Doc:
+class Doc(msgspec.Struct, eq=False, gc=False):
     """A reference to a document that may not exist. It is read when a field is accessed.
 
     - `id` identifies user documents, keys, tokens and credentials. `name` identifies definitions.
@@ -113,48 +113,31 @@ class Doc:
     - `counted` is true once the read has been added to `Runtime.own_reads`.
     - `extra` holds fields that only this value exposes, such as a newly generated secret.
     - `read_decision` caches the result of `authorization.may_read` for one caller and version.
+    - `scan` found the document and has not decoded it. `row` is its encoded form, and `values` are
+      the fields that are known so far (see `executor/scans.py`).
     """
 
-    __slots__ = (
-        "at",
-        "author",
-        "cause",
-        "coll",
-        "counted",
-        "epoch",
-        "extra",
-        "id",
-        "name",
-        "read_decision",
-        "version",
-        "version_at",
-    )  # fmt: skip
-
-    def __init__(
-        self,
-        coll: int,
-        doc_id: int,
-        at: int | None = None,
-        *,
-        name: str | None = None,
-        cause: str = "",
-        author: "Context | None" = None,
-    ) -> None:
-        self.author = author
-        self.counted = False
-        self.coll = coll
-        self.id = doc_id
-        self.at = at
-        self.name = name
-        self.cause = cause
-        self.extra: dict[str, Any] | None = None
-        self.version: Document | None = None
-        self.epoch = -1
-        self.version_at: int | None = None
-        self.read_decision: tuple[tuple[str, ...], Document, bool] | None = None
+    coll: int
+    id: int
+    at: int | None = None
+    author: "Context | None" = None
+    scan: "Scan | None" = None
+    counted: bool = False
+    row: Any = None
+    values: Sequence[Any] = ()
+    name: str | None = None
+    cause: str = ""
+    extra: dict[str, Any] | None = None
+    version: Document | None = None
+    epoch: int = -1
+    version_at: int | None = None
+    read_decision: tuple[tuple[str, ...], Document, bool] | None = None
 
     def __eq__(self, other: object) -> bool:
         return type(other) is Doc and other.key == self.key
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
 
     def __hash__(self) -> int:
         return hash(self.key)
@@ -167,6 +150,26 @@ class Doc:
         return self.coll, self.id if self.name is None else self.name
 
 
+class Scan(Protocol):
+    """A scan at the time `at`, in the write `epoch`, whose reader may read every document."""
+
+    epoch: int
+    at: int | None
+
+    def is_current(self, rt: "Runtime") -> bool:
+        """Return whether a read now would have the same versions and privileges as the scan."""
+        ...
+
+    def load(self, rt: "Runtime", doc: Doc) -> Document | None:
+        """Return the version of `doc` that the scan found, and cache it on `doc`."""
+        ...
+
+    def field(self, rt: "Runtime", doc: Doc, name: str) -> Any:
+        """Return the stored field `name` of `doc`, or `NOT_SCANNED` if it must be read as usual."""
+        ...
+
+
+NOT_SCANNED = object()
 NAMED_COLLECTIONS = frozenset(
     {
         SystemCollection.COLLECTION,
@@ -317,6 +320,14 @@ class SetValue:
         """
         raise NotImplementedError
 
+    def count(self, rt: "Runtime") -> int:
+        """Return the number of elements."""
+        count = 0
+        for _ in self.elements(rt, None):
+            rt.charge(1)
+            count += 1
+        return count
+
     def reverse(self) -> "SetValue":
         raise NotImplementedError
 
@@ -416,7 +427,6 @@ class Runtime(msgspec.Struct, eq=False):
     # index statuses for a collection, and None otherwise.
     redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
     writes: int = 0
-    valid_before: int | None = None
     bytes_charged: int = 0
     caller: Context = Context()  # The root of the tree of contexts.
     # Whether the query's cost depends only on documents that the caller may read. If not, the
@@ -517,12 +527,6 @@ class Runtime(msgspec.Struct, eq=False):
 
     def user_collection(self, coll_id: int) -> CollectionDefinition | None:
         return self.schema.collections.get(coll_id)
-
-    def record_expiry(self, ttl: Time) -> None:
-        """Record that the result is valid only until `ttl` (safety rule 12)."""
-        micros = ttl.micros
-        if self.valid_before is None or micros < self.valid_before:
-            self.valid_before = micros
 
 
 class LogLine(msgspec.Struct):

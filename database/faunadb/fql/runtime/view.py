@@ -11,7 +11,7 @@ None selects the query's own snapshot, including its buffered writes.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from typing import Protocol, Self
+from typing import Any, Protocol, Self
 
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
@@ -24,7 +24,40 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value
 
-__all__ = ["Bound", "Catalog", "Document", "IndexEntry", "View"]
+__all__ = ["Bound", "Catalog", "Document", "DocumentRows", "IndexEntry", "IndexRows", "View"]
+
+
+class DocumentRows(Protocol):
+    """One scan of a collection, whose documents stay encoded as opaque rows until they are used."""
+
+    def __iter__(self) -> Iterator[tuple[int, Any]]:
+        """Yield the ID and the row of each document."""
+        ...
+
+    def counts(self) -> Iterator[int]:
+        """Consume the scan in short blocks instead, and yield the number of rows in each."""
+        ...
+
+    def document(self, row: Any) -> Document: ...
+
+    def decoder(self, names: Sequence[str]) -> Callable[[Any], Sequence[Value]]:
+        """Return a function that decodes only the fields `names` of a row, None if missing.
+
+        The names must be identifiers. Creating the function costs as much as decoding tens of rows.
+        """
+        ...
+
+
+class IndexRows(Protocol):
+    """One scan of an index."""
+
+    def __iter__(self) -> Iterator[tuple[int, list[Value]]]:
+        """Yield the document ID and the covered values of each entry."""
+        ...
+
+    def counts(self) -> Iterator[int]:
+        """Consume the scan in short blocks instead, and yield the number of entries in each."""
+        ...
 
 
 class Catalog(Protocol):
@@ -132,7 +165,25 @@ class View(Protocol):
         """Yield the documents of a collection in ID order. Only the `id` of a bound is used."""
         ...
 
+    def rows(
+        self,
+        coll: int,
+        *,
+        lower: Bound | None = None,
+        upper: Bound | None = None,
+        reverse: bool = False,
+        at: int | None = None,
+    ) -> DocumentRows:
+        """Return the documents that `scan` yields, without decoding them."""
+        ...
+
     def scan_index(
+        self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None
+    ) -> Iterator[IndexEntry]:
+        """Yield the index entries with exactly these terms, in index order."""
+        ...
+
+    def index_rows(
         self,
         index: IndexDefinition,
         coll: int,
@@ -143,8 +194,8 @@ class View(Protocol):
         reverse: bool = False,
         at: int | None = None,
         charge: Callable[[], None] | None = None,
-    ) -> Iterator[IndexEntry]:
-        """Yield the index entries with exactly these terms, in index order or reversed.
+    ) -> IndexRows:
+        """Return the index entries with exactly these terms, in index order or reversed.
 
         `lower` and `upper` refer to index order even if `reverse` is set. `charge` is called for
         each entry that must be sorted in memory, so that the caller can account for the work.

@@ -245,7 +245,7 @@ def non_empty(rt: Runtime, this: SetValue) -> bool:
 @method("Set#", "count", "() => Number", effect=READ)
 def count(rt: Runtime, this: SetValue) -> int:
     """Return the number of elements, by reading the entire set."""
-    return sum(1 for _ in iterate(rt, this))
+    return this.count(rt)
 
 
 @method("Set#", "includes", "(element: A) => Boolean", effect=READ)

@@ -12,11 +12,15 @@ Note: a query may compute for minutes between two reads, so another thread must 
 import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
+from itertools import chain, islice
 
 from faunadb.ports import Clock
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 SLICE_S = 0.5
+# A scan takes the lock and reads the clock once for each block.
+BLOCK_PAIRS_MAX = 256
+BLOCK_BYTES_MAX = 64 * 1024  # The last value of a block may exceed it.
 
 
 class SlicedReader:
@@ -40,18 +44,30 @@ class SlicedReader:
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
+        return chain.from_iterable(self._blocks(start, end, reverse=reverse))
+
+    def _blocks(
+        self, start: bytes, end: bytes | None, *, reverse: bool
+    ) -> Iterator[list[tuple[bytes, bytes]]]:
+        """Yield the pairs in blocks that double in size, so that a short scan reads few keys."""
         reader: Reader | None = None
         rows: Iterator[tuple[bytes, bytes]] = iter(())
+        count = 1
         while True:
+            block, room_bytes = [], BLOCK_BYTES_MAX
             with self._lock:
                 current = self._current_reader()
                 if current is not reader:
                     reader = current
                     rows = reader.scan(start, end, reverse=reverse)
-                pair = next(rows, None)
-            if pair is None:
+                for pair in islice(rows, count):
+                    block.append(pair)
+                    if (room_bytes := room_bytes - len(pair[1])) < 0:
+                        break
+            if not block:
                 return
-            yield pair
+            yield block
+            count = min(2 * count, BLOCK_PAIRS_MAX)
             if reverse:
                 end = pair[0]
             else:

@@ -26,12 +26,17 @@ from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, key_ts, suf
 from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
-_LIVE, _LIVE_UNTIL = 1, 2
+LIVE, _LIVE_UNTIL = 1, 2
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
-_TTL_END = 1 + _TTL.size
+TTL_END = 1 + _TTL.size
 _SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
 _PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
+BUFFERED = suffix(TS_MAX)  # The key suffix of a query's own write, which has no timestamp yet.
+_PREFIX, _SUFFIX = slice(-SUFFIX_BYTES), slice(-SUFFIX_BYTES, None)  # The two parts of a key.
+_unpack_suffix = struct.Struct(">Q").unpack_from
+
+Pair = tuple[bytes, bytes]  # The key of a version, including its suffix, and the encoded version.
 
 
 class Version(msgspec.Struct, frozen=True, order=True, gc=False):
@@ -54,6 +59,28 @@ class Version(msgspec.Struct, frozen=True, order=True, gc=False):
         return is_live(self.raw, ts)
 
 
+def version_ts(key: bytes) -> int | None:
+    """Return the timestamp in a version's key, or None for a buffered write."""
+    complement: int = _unpack_suffix(key, -SUFFIX_BYTES)[0]
+    return TS_MAX - complement if complement else None
+
+
+def as_version(pair: Pair) -> Version:
+    key, raw = pair
+    return Version(key[:-SUFFIX_BYTES], version_ts(key), raw)
+
+
+def expiry_us(raw: bytes) -> int | None:
+    """Return the first microsecond at which a version has expired, or None if it has no TTL."""
+    if not raw or raw[0] != _LIVE_UNTIL:
+        return None
+    try:
+        seconds, nanos = _TTL.unpack_from(raw, 1)
+    except struct.error as error:
+        raise Malformed("the TTL of a version is truncated") from error
+    return int(seconds * 1_000_000 - (-nanos // 1000))
+
+
 def decode_ttl(raw: bytes) -> Time | None:
     """Return the expiry time of a version, or None. Raises `Malformed` if it is truncated."""
     if not raw or raw[0] != _LIVE_UNTIL:
@@ -67,10 +94,8 @@ def decode_ttl(raw: bytes) -> Time | None:
 
 def is_live(raw: bytes, ts: int) -> bool:
     """Return True if the version is not a deletion and has not expired at `ts` microseconds."""
-    if not raw or raw[0] != _LIVE_UNTIL:
-        return raw != DELETED
-    ttl = decode_ttl(raw)
-    return ttl is None or ttl.nanos > ts * 1000
+    until = expiry_us(raw)
+    return raw != DELETED if until is None else until > ts
 
 
 def encode_version(payload: Value, ttl: Time | None) -> bytes:
@@ -86,9 +111,9 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
     Raises `Malformed` if the version is corrupt, and `stack_overflow` if decoding exhausts the
     stack.
     """
-    if not raw or raw[0] not in (_LIVE, _LIVE_UNTIL):
+    if not raw or raw[0] not in (LIVE, _LIVE_UNTIL):
         raise Malformed("not a live version")
-    start = 1 if raw[0] == _LIVE else _TTL_END
+    start = 1 if raw[0] == LIVE else TTL_END
     try:
         value = decode_value(memoryview(raw)[start:])
     except Malformed as error:
@@ -98,7 +123,7 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
                 "stack_overflow", "The call stack is too deep to read a document."
             ) from error
         raise
-    if ts is not None and _PLACEHOLDER in raw:
+    if ts is not None and raw.find(_PLACEHOLDER) >= 0:  # Faster than `in` for bytes.
         return resolved(value, Time.from_micros(ts))
     return value
 
@@ -111,12 +136,12 @@ def decode_fields(raw: bytes, ts: int | None) -> Fields:
     return value
 
 
-def decode_values(raw: bytes, ts: int | None) -> tuple[Value, ...]:
+def decode_values(raw: bytes, ts: int | None) -> list[Value]:
     """Decode the covered values of an index entry. Raises `Malformed` if the version is corrupt."""
     value = decode_payload(raw, ts)
     if not isinstance(value, list):
         raise Malformed("a stored index entry is not an array")
-    return tuple(value)
+    return value
 
 
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
@@ -129,19 +154,26 @@ def scan_newest(
     reader: Reader, start: bytes, end: bytes, ts: int, *, reverse: bool = False
 ) -> Iterator[Version]:
     """Yield the result of `newest` for each prefix in [start, end) that has one."""
+    return map(as_version, newest_pairs(reader, start, end, ts, reverse=reverse))
+
+
+def newest_pairs(
+    reader: Reader, start: bytes, end: bytes, ts: int, *, reverse: bool = False
+) -> Iterator[Pair]:
+    """Yield the versions that `scan_newest` finds as they are stored."""
     return _backward(reader, start, end, ts) if reverse else _forward(reader, start, end, ts)
 
 
-def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Version]:
+def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair]:
     first = suffix(ts)
     done = b""
     while start < end:
         skipped = 0
-        for key, raw in reader.scan(start, end):
-            prefix, tail = key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES:]
+        for pair in reader.scan(start, end):
+            prefix, tail = pair[0][_PREFIX], pair[0][_SUFFIX]
             if tail >= first and prefix != done:
                 done, skipped = prefix, 0
-                yield Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+                yield pair
             elif (skipped := skipped + 1) > _SKIPS_BEFORE_SEEK:
                 start = after(prefix) if prefix == done else prefix + first
                 break
@@ -149,22 +181,22 @@ def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Vers
             return
 
 
-def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Version]:
+def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair]:
     first = suffix(ts)
-    found: Version | None = None
+    found: Pair | None = None
     while start < end:
         current, seen = b"", 0
-        for key, raw in reader.scan(start, end, reverse=True):
-            prefix, tail = key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES:]
+        for pair in reader.scan(start, end, reverse=True):
+            prefix, tail = pair[0][_PREFIX], pair[0][_SUFFIX]
             if prefix != current:
                 if found is not None:
                     yield found
                 found, current, seen = None, prefix, 0
             if (seen := seen + 1) > _SKIPS_BEFORE_SEEK:
-                found, end = newest(reader, prefix, ts), prefix
+                found, end = reader.first(prefix + first, after(prefix)), prefix
                 break
             if tail >= first:
-                found = Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+                found = pair
         else:
             break
     if found is not None:

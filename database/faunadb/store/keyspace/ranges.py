@@ -9,14 +9,13 @@ that point are sorted when they are read.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
 from faunadb.model.schema import Bound, IndexDefinition
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import array_prefix, order_keys
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import Pair
 
 _LAST = b"\xff"  # Sorts after every position.
 
@@ -67,33 +66,39 @@ def index_range(
 
 
 def in_order(
-    entries: Iterable[Version],
+    entries: Iterable[Pair],
     bounds: IndexRange,
-    full_position: Callable[[Version], bytes],
+    full_position: Callable[[Pair], bytes],
     head_bytes: int,
     *,
     reverse: bool,
-) -> Iterator[Version]:
+) -> Iterator[Pair]:
     """Yield `entries`, sorting those with truncated keys and dropping those outside `bounds`.
 
     Entries that are equal up to the truncation point are stored together, in hash order. The whole
     group is read before its first entry is yielded, even for a page that starts inside it.
     """
     truncated_at = head_bytes + keys.VALUES_PREFIX_BYTES
-    untruncated_bytes_max = truncated_at + keys.ID_BYTES
+    untruncated_bytes_max = truncated_at + keys.ID_BYTES + keys.SUFFIX_BYTES
 
-    def truncated_prefix(found: Version) -> bytes:
-        return found.prefix[:truncated_at] if len(found.prefix) > untruncated_bytes_max else b""
+    def sorted_group(group: list[tuple[bytes, Pair]]) -> list[Pair]:
+        group.sort(key=itemgetter(0), reverse=reverse)
+        return [pair for position, pair in group if bounds.first <= position < bounds.last]
 
-    for shared_prefix, group in groupby(entries, truncated_prefix):
-        if not shared_prefix:
-            yield from group
-            continue
-        positioned = [(full_position(found), found) for found in group]
-        positioned.sort(key=itemgetter(0), reverse=reverse)
-        for position, found in positioned:
-            if bounds.first <= position < bounds.last:
-                yield found
+    group: list[tuple[bytes, Pair]] = []
+    shared_prefix = b""
+    for pair in entries:
+        key = pair[0]
+        is_truncated = len(key) > untruncated_bytes_max
+        if group and not (is_truncated and key.startswith(shared_prefix)):
+            yield from sorted_group(group)
+            group = []
+        if is_truncated:
+            shared_prefix = key[:truncated_at]
+            group.append((full_position(pair), pair))
+        else:
+            yield pair
+    yield from sorted_group(group)
 
 
 def _clamp_ids(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, Bound | None]:

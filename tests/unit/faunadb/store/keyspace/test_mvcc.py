@@ -94,7 +94,7 @@ def test_truncated_ttl_and_non_array_entry_are_malformed() -> None:
     with pytest.raises(Malformed):
         mvcc.decode_values(mvcc.encode_version({}, None), 1)
     values: tuple[Value, ...] = (1, "a")
-    assert values == mvcc.decode_values(mvcc.encode_version(list(values), Time(9)), 1)
+    assert list(values) == mvcc.decode_values(mvcc.encode_version(list(values), Time(9)), 1)
 
 
 @pytest.mark.parametrize("at", [0, 1, 5, 9, 10, 21, 29, 40])

@@ -1,0 +1,215 @@
+"""Scans that decode only the fields that a query uses, and read covered fields from the index.
+
+They apply if the reader may read every document of a user collection (`may_read_all`). Otherwise a
+predicate must see each version, and `sets.py` decodes and authorizes the documents one by one.
+
+A scan yields a `Doc` without a version. `doc.name` then takes the field from the index entry, or
+decodes it from the stored row. Any other use loads the whole version and passes `may_read`.
+
+Invariants:
+- A field is served only while `is_current`: with the privileges, read time and writes of the scan.
+  A document that reaches a function with a role, an `at` or a write is read in the ordinary way.
+- A row costs the same steps and `read_ops` whether or not it is decoded. They are charged when the
+  row is found, so a page that is too large for the event loop leaves it before any decoding.
+
+Note: a covered read depends on the index entry and not on the document. That is enough for
+validation, because a write that changes a covered field or the TTL also writes the entry.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from faunadb.fql.runtime.authorization import counts_reads, may_read_all
+from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS, OverBudget
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored
+from faunadb.fql.runtime.registry import METHODS
+from faunadb.fql.runtime.state import FREE_READ_BYTES, NOT_SCANNED, READ, Context, Doc, Runtime
+from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
+from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, Path
+from faunadb.model.values import Date, Ref, Time, Value
+
+INDEX_ROW_STEPS = 2 * READ_STEPS  # An index entry and its document.
+WHOLE_DOCUMENTS_MAX = 64  # A scan decodes this many in full before it builds a decoder for fields.
+SELECTED_FIELDS_MAX = 8  # The fields that a scan decodes separately.
+# A term of one of these types is identical to the field that it matches. An object need not have
+# the same field order, and a Long is read back as an Int.
+_EXACT_TERMS = frozenset({str, int, bool, Time, Date, Ref})
+_CONVERTED = frozenset({dict, list, Ref})  # The stored types that differ from run-time values.
+_IN_DOCUMENT, _NOT_STORED = -1, -2  # The slots of names that are not in `Doc.values`.
+
+
+def is_unrestricted(rt: Runtime, reader: Context, coll: int, at: int | None) -> bool:
+    """Return whether the scans of this module apply."""
+    return coll >= USER_COLLECTION_MIN and rt.run_as(reader, may_read_all, rt, coll, at)
+
+
+def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: int) -> int:
+    """Return the total size of `blocks`, at the cost of counting the rows one by one."""
+    total, counted = 0, rt.run_as(reader, counts_reads, rt)
+    for count in blocks:
+        total += count
+        rt.reads += count
+        rt.own_reads += count * counted
+        rt.charge(count * (row_steps + 1))
+        rt.charge_bytes_read()
+    return total
+
+
+class _Scan:
+    """The common part of both kinds of scan. It implements `state.Scan`."""
+
+    __slots__ = ("_base_at", "_coll", "_reader", "_slots", "at", "epoch")
+
+    def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
+        self.epoch, self.at = rt.epoch, at
+        self._reader, self._coll, self._base_at = reader, coll, rt.base_at
+        self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
+
+    def is_current(self, rt: Runtime) -> bool:
+        return (
+            rt.context is self._reader
+            and rt.epoch == self.epoch
+            and rt.at is self.at
+            and rt.base_at is self._base_at
+            and rt.effect_limit >= READ
+        )
+
+    def field(self, rt: Runtime, doc: Doc, name: str) -> Any:
+        if not self.is_current(rt):
+            return NOT_SCANNED
+        slot = self._slots.get(name)
+        if slot is None:
+            is_stored = _is_stored_field(rt, self._coll, name)
+            slot = self._slots[name] = self._find_slot(name) if is_stored else _NOT_STORED
+        if slot >= 0:
+            values = doc.values
+            value = values[slot] if slot < len(values) else self._decode_values(doc)[slot]
+        elif slot == _NOT_STORED:
+            return NOT_SCANNED
+        elif (document := doc.version or self.load(rt, doc)) is not None:
+            value = document.data.get(name)
+        else:
+            return NOT_SCANNED
+        return from_stored(value, rt, doc.at) if type(value) in _CONVERTED else value
+
+    def load(self, rt: Runtime, doc: Doc) -> Document | None:
+        raise NotImplementedError
+
+    def _find_slot(self, name: str) -> int:
+        raise NotImplementedError
+
+    def _decode_values(self, doc: Doc) -> Sequence[Value]:
+        """Extend `doc.values` to all slots, and return it."""
+        raise NotImplementedError
+
+
+class CollectionScan(_Scan):
+    """A scan of documents. It learns which fields the query uses from its first documents."""
+
+    __slots__ = ("_decode", "_loaded_count", "_names", "_rows")
+
+    def __init__(
+        self, rt: Runtime, reader: Context, coll: int, at: int | None, rows: DocumentRows
+    ) -> None:
+        super().__init__(rt, reader, coll, at)
+        self._rows = rows
+        self._loaded_count = 0
+        self._names: tuple[str, ...] = ()
+        self._decode: Callable[[Any], Sequence[Value]] | None = None
+
+    def elements(self, rt: Runtime, doc_at: int | None) -> Iterator[tuple[Doc, int]]:
+        """Yield each document, which retains the read time `doc_at`, and its ID."""
+        coll, view, counted = self._coll, rt.view, rt.run_as(self._reader, counts_reads, rt)
+        for doc_id, row in self._rows:
+            rt.steps_left -= ROW_STEPS
+            if rt.steps_left < 0:
+                raise OverBudget
+            if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
+                rt.charge_bytes_read()
+            rt.reads += 1
+            rt.own_reads += counted
+            yield Doc(coll, doc_id, doc_at, rt.context, self, counted, row), doc_id
+
+    def load(self, rt: Runtime, doc: Doc) -> Document:  # noqa: ARG002 - part of `Scan`
+        self._loaded_count += 1
+        if self._loaded_count == WHOLE_DOCUMENTS_MAX:
+            self._slots.clear()  # From now on, `_find_slot` selects the fields that are used.
+        document = doc.version = self._rows.document(doc.row)
+        doc.epoch, doc.version_at = self.epoch, self.at
+        return document
+
+    def _find_slot(self, name: str) -> int:
+        if self._loaded_count < WHOLE_DOCUMENTS_MAX or len(self._names) >= SELECTED_FIELDS_MAX:
+            return _IN_DOCUMENT
+        self._names, self._decode = (*self._names, name), None
+        return len(self._names) - 1
+
+    def _decode_values(self, doc: Doc) -> Sequence[Value]:
+        if self._decode is None:
+            self._decode = self._rows.decoder(self._names)
+        values = doc.values = self._decode(doc.row)
+        return values
+
+
+class IndexScan(_Scan):
+    """A scan of an index. It reads a document only for a field that the index does not cover."""
+
+    __slots__ = ("_index", "_terms")
+
+    def __init__(
+        self,
+        rt: Runtime,
+        reader: Context,
+        coll: int,
+        at: int | None,
+        index: IndexDefinition,
+        terms: Sequence[Value],
+    ) -> None:
+        super().__init__(rt, reader, coll, at)
+        self._index, self._terms = index, terms
+
+    def elements(
+        self, rt: Runtime, rows: IndexRows, doc_at: int | None
+    ) -> Iterator[tuple[Doc, list[Any]]]:
+        """Yield each document, which retains the read time `doc_at`, and its position."""
+        coll, view, reader = self._coll, rt.view, self._reader
+        counted = rt.run_as(reader, counts_reads, rt)
+        for doc_id, values in rows:
+            rt.steps_left -= INDEX_ROW_STEPS
+            if rt.steps_left < 0:
+                raise OverBudget
+            if view.bytes_read - rt.bytes_charged > FREE_READ_BYTES:
+                rt.charge_bytes_read()
+            rt.reads += 1
+            rt.own_reads += counted
+            yield Doc(coll, doc_id, doc_at, reader, self, counted, None, values), [values, doc_id]
+
+    def load(self, rt: Runtime, doc: Doc) -> Document | None:
+        document = doc.version = rt.view.get(doc.coll, doc.id, at=self.at)
+        doc.epoch, doc.version_at = self.epoch, self.at
+        rt.charge_bytes_read()
+        return document
+
+    def _find_slot(self, name: str) -> int:
+        path, values = Path((name,)), self._index.values
+        for slot, value in enumerate(values):
+            if value.path == path:
+                return slot
+        for number, term in enumerate(self._index.terms):
+            if term == path and type(self._terms[number]) in _EXACT_TERMS:
+                return len(values) + number
+        return _IN_DOCUMENT
+
+    def _decode_values(self, doc: Doc) -> Sequence[Value]:
+        values = doc.values = (*doc.values, *self._terms)
+        return values
+
+
+def _is_stored_field(rt: Runtime, coll: int, name: str) -> bool:
+    """Return whether `doc.name` is the stored field `name`, and not built in or computed."""
+    return (
+        name.isidentifier()
+        and name not in SPECIAL_FIELDS
+        and name not in METHODS[Doc]
+        and name not in computed_field_names(rt, coll)
+    )

@@ -1,0 +1,94 @@
+"""Scans that leave their versions encoded, so that a query decodes only what it uses.
+
+A row is the stored key and value of one visible document or index entry. FQL treats it as opaque
+and passes it back to the scan that returned it. These classes implement the protocols of the same
+names in `fql/runtime/view.py`.
+
+Note: a scan can be consumed only once.
+"""
+
+import struct
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from typing import Protocol
+
+from faunadb.errors import Malformed
+from faunadb.model.codec import fields_decoder
+from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
+from faunadb.model.values import Value
+from faunadb.store.documents import decode_document
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import LIVE, Pair
+
+BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
+_ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
+_unpack_id = struct.Struct(">Q").unpack_from
+
+
+class ByteCounter(Protocol):
+    bytes_read: int
+
+
+class DocumentRows:
+    """The documents in a range of one collection. `coll` is None for a system collection."""
+
+    __slots__ = ("_coll", "_counter", "_pairs")
+
+    def __init__(
+        self, pairs: Iterator[Pair], coll: CollectionDefinition | None, counter: ByteCounter
+    ) -> None:
+        self._pairs, self._coll, self._counter = pairs, coll, counter
+
+    def __iter__(self) -> Iterator[tuple[int, Pair]]:
+        counter = self._counter
+        for pair in self._pairs:
+            counter.bytes_read += len(pair[1])
+            yield _unpack_id(pair[0], _ID_OFFSET)[0], pair
+
+    def counts(self) -> Iterator[int]:
+        while sizes := [len(raw) for _, raw in islice(self._pairs, BLOCK_ROWS)]:
+            self._counter.bytes_read += sum(sizes)
+            yield len(sizes)
+
+    def document(self, row: Pair) -> Document:
+        return decode_document(mvcc.as_version(row), self._coll)
+
+    def decoder(self, names: Sequence[str]) -> Callable[[Pair], Sequence[Value]]:
+        decode = fields_decoder(names)
+        migrations = () if self._coll is None else self._coll.migrations
+        migrated_before_us = max((migration.before_us for migration in migrations), default=0)
+
+        def decode_fields(row: Pair) -> Sequence[Value]:
+            key, raw = row
+            if not migrated_before_us or migrated_before_us <= keys.key_ts(key) < keys.TS_MAX:
+                try:
+                    return decode(raw[1:] if raw[0] == LIVE else raw[mvcc.TTL_END :])
+                except Malformed:
+                    pass  # Decoding the whole document resolves a placeholder or reports the error.
+            data = self.document(row).data
+            return [data.get(name) for name in names]
+
+        return decode_fields
+
+
+class IndexRows:
+    """The entries in a range of one index, in index order."""
+
+    __slots__ = ("_pairs",)
+
+    def __init__(self, pairs: Iterator[Pair]) -> None:
+        self._pairs = pairs
+
+    def __iter__(self) -> Iterator[tuple[int, list[Value]]]:
+        for key, raw in self._pairs:
+            yield _unpack_id(key, _ID_OFFSET)[0], mvcc.decode_values(raw, mvcc.version_ts(key))
+
+    def entries(self, coll: int) -> Iterator[IndexEntry]:
+        """Consume the scan as entries of the collection `coll`."""
+        for key, raw in self._pairs:
+            ts, doc_id = mvcc.version_ts(key), _unpack_id(key, _ID_OFFSET)[0]
+            yield IndexEntry(tuple(mvcc.decode_values(raw, ts)), coll, doc_id, ts)
+
+    def counts(self) -> Iterator[int]:
+        while count := len(list(islice(self._pairs, BLOCK_ROWS))):
+            yield count
