@@ -589,11 +589,12 @@ spec:
                   properties:
                     mode:
                       description: >-
-                        `Disabled` serves plain HTTP. `SelfSigned` serves HTTPS with a certificate
-                        from the cluster's own CA, which is published in the ConfigMap `<cluster>-ca`.
-                        `Secret` serves HTTPS with a certificate that you provide.
+                        `SelfSigned` serves HTTPS with a certificate from the cluster's own CA,
+                        which is published in the ConfigMap `<cluster>-ca`. `Secret` serves HTTPS
+                        with a certificate that you provide. `Disabled` serves plain HTTP, which
+                        exposes secrets to the network.
                       type: string
-                      default: Disabled
+                      default: SelfSigned
                       enum: [Disabled, SelfSigned, Secret]
                     secret:
                       description: The certificate to use in mode `Secret`.
@@ -622,7 +623,20 @@ spec:
                         pattern: ^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         x-kubernetes-validations:
                           - rule: '!self.matches(''^[0-9.]+$'')'
-                            message: extraDNSNames must be DNS names, not IP addresses
+                            message: extraDNSNames must be DNS names, not IP addresses; use
+                              extraIPAddresses
+                    extraIPAddresses:
+                      description: >-
+                        IP addresses for the certificate in mode `SelfSigned`, for clients that
+                        connect to a load balancer or a node port by address.
+                      type: array
+                      default: []
+                      maxItems: 32
+                      items:
+                        type: string
+                        maxLength: 39
+                        pattern: ^((0|[1-9][0-9]*)([.](0|[1-9][0-9]*)){3}|[0-9a-fA-F]{0,4}(:[0-9a-fA-F]{0,4})+)$
+                        anyOf: [{format: ipv4}, {format: ipv6}]
                 selfHealing:
                   description: Automatic replacement of members whose data is lost.
                   type: object

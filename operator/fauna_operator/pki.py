@@ -9,6 +9,7 @@ Times are Unix timestamps in seconds.
 import ssl
 import tempfile
 from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
 
 import msgspec
@@ -59,7 +60,7 @@ def issue(
 ) -> KeyPair:
     """Issue a certificate that is valid for client and server authentication.
 
-    `names` are the DNS names. Without any, the certificate is for client authentication only.
+    `names` are DNS names and IP addresses. Without any, it is for client authentication only.
     `role` restricts the admin API calls that its holder may make, and "" allows all of them.
     """
     signer = x509.load_pem_x509_certificate(ca.certificate)
@@ -68,7 +69,7 @@ def issue(
     key = ec.generate_private_key(ec.SECP256R1())
     start = datetime.fromtimestamp(now, UTC)
     common_name = (names[0].split(".")[0] if names else role or "operator")[:64]
-    alternative_names: list[x509.GeneralName] = [x509.DNSName(name) for name in names]
+    alternative_names = [_alternative_name(name) for name in names]
     alternative_names.append(x509.UniformResourceIdentifier(f"fauna://cluster/{cluster_id}"))
     if role:
         alternative_names.append(x509.UniformResourceIdentifier(f"fauna://role/{role}"))
@@ -106,10 +107,11 @@ def inspect(pem: bytes, ca: bytes) -> Certificate:
     certificate = x509.load_pem_x509_certificate(pem)
     extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     hosts = extension.value.get_values_for_type(x509.DNSName)
+    addresses = extension.value.get_values_for_type(x509.IPAddress)
     uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
     return Certificate(
         cluster_id=uris[0].rpartition("/")[2] if uris else "",
-        hosts=tuple(hosts),
+        hosts=(*hosts, *map(str, addresses)),
         not_after=certificate.not_valid_after_utc.timestamp(),
         ca_fingerprint=fingerprint(ca),
     )
@@ -143,6 +145,13 @@ def client_context(ca: bytes, client: KeyPair) -> ssl.SSLContext:
         path.write_bytes(client.certificate + client.key)
         context.load_cert_chain(path)
     return context
+
+
+def _alternative_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
 
 
 def _usage(*, sign_certificates: bool) -> x509.KeyUsage:

@@ -33,7 +33,7 @@ def root_secret(kubectl: Kubectl, cluster: Object) -> str:
 def server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})
-    match tls.get("mode", "Disabled"):
+    match tls.get("mode", "SelfSigned"):
         case "SelfSigned":
             return str(kubectl.get("configmap", f"{name}-ca")["data"]["ca.crt"])
         case "Secret":

@@ -13,8 +13,8 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
-from fauna_client import Client
 from support.e2e.backups import TIMEOUT_S, backup_env, storage_spec, take_retained_backup
+from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
 
 pytestmark = pytest.mark.e2e
@@ -54,7 +54,7 @@ def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path)
         secret, storage = database.secret(), storage_spec(env.server)
 
         def query(text: str) -> object:
-            with Client(endpoint=database.endpoint(), secret=secret, query_timeout=60) as client:
+            with connect(database, secret) as client:
                 return client.query(text)
 
         def apply_again() -> None:

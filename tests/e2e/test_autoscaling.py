@@ -13,9 +13,9 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
-from fauna_client import Client
 from support.e2e.markers import local_provider_only
 from support.e2e.services import Service, requests_received
+from support.e2e.sessions import connect
 from support.e2e.topology import TIMEOUT_S, Topology, pod_uids
 from support.process.driver_load import driver_load
 
@@ -60,7 +60,8 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
     installed.create(deploy.manifest(cluster, **SPEC))
     topology.await_stable(3)
     url, secret, pods, began = service.url(), installed.secret(), pod_uids(topology), time.time()
-    with Client(endpoints=[url], secret=secret) as client:
+    ca_file = installed.ca_file()
+    with connect(installed, url=url) as client:
         client.query('Collection.create({ name: "Item" })')
         client.query('Item.create({ id: "1", price: 7 })')
 
@@ -87,11 +88,11 @@ def test_read_load_adds_read_replicas_that_are_removed_afterwards(installed: Dat
             return False
         return all(requests_received(installed, pod) > 20 for pod in readers)
 
-    with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,)) as light:
+    with driver_load(url, secret, LIGHT_READ, pauses_ms=(150,), ca_file=ca_file) as light:
         # On a busy host the load fluctuates, so scaling down is delayed until the load has ended.
         cluster.apply(autoscaler(installed.namespace, stabilization_s=600))
         await_step("a light load", lambda: 0 < (utilization() or 0) < 50 and has_members(3))
-        with driver_load(url, secret, HEAVY_READ, pauses_ms=(100,)) as heavy:
+        with driver_load(url, secret, HEAVY_READ, pauses_ms=(100,), ca_file=ca_file) as heavy:
             await_step("reads on the read replicas", replicas_serve_reads)
         cluster.apply(autoscaler(installed.namespace, stabilization_s=10))
         await_step("three members", lambda: has_members(3) and VOTERS == service.pods())

@@ -25,9 +25,10 @@ pytestmark = pytest.mark.e2e
 TIMEOUT_S = 300.0
 
 
-def driver_query(endpoint: str, secret: str, query: str) -> object:
+def driver_query(database: Database, endpoint: str, query: str) -> object:
     """Run a query through the official driver and return its data."""
-    with httpx.Client(timeout=30, trust_env=False) as http:
+    secret, tls = database.secret(), deploy.trusting(database.ca_file())
+    with httpx.Client(timeout=30, trust_env=False, verify=tls) as http:
         client = Client(endpoint=endpoint, secret=secret, http_client=HTTPXClient(http))
         result: object = client.query(fql(query)).data
         return result
@@ -99,15 +100,15 @@ def test_bootstrap_survives_operator_kill_after_every_write(
 
 def assert_every_endpoint_serves(database: Database) -> None:
     """Check that the official driver can read through each Service and each pod."""
-    secret, endpoints = database.secret(), [database.endpoint(), *database.endpoints()]
+    endpoints = [database.endpoint(), *database.endpoints()]
     with contextlib.ExitStack() as forwarded:
         for pod in database.pods():
             target = (database.namespace, pod["metadata"]["name"], deploy.CLIENT_PORT)
             host, port = forwarded.enter_context(database.cluster.forwarded(*target))
-            endpoints.append(f"http://{host}:{port}")
-        driver_query(endpoints[0], secret, 'Collection.create({ name: "Thing" })')
-        driver_query(endpoints[0], secret, 'Thing.create({ id: "1", name: "lamp" })')
+            endpoints.append(f"https://{host}:{port}")
+        driver_query(database, endpoints[0], 'Collection.create({ name: "Thing" })')
+        driver_query(database, endpoints[0], 'Thing.create({ id: "1", name: "lamp" })')
         results = [
-            driver_query(endpoint, secret, 'Thing.byId("1")!.name') for endpoint in endpoints
+            driver_query(database, endpoint, 'Thing.byId("1")!.name') for endpoint in endpoints
         ]
     assert ["lamp"] * len(endpoints) == results

@@ -12,9 +12,10 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
-from fauna_client import Client, fql
+from fauna_client import fql
 from support.e2e.backups import BUCKET, BackupEnv, backup_store, storage_spec, take_retained_backup
 from support.e2e.restores import TIMEOUT_S, Restores, format_target_time
+from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
 
 pytestmark = pytest.mark.e2e
@@ -27,7 +28,7 @@ DOCUMENTED_STORE = "s3://backups/fauna?region=us-east-1"
 
 def query(database: Database, text: str) -> tuple[object, int]:
     """Return a query's result and its transaction time in microseconds since 1970."""
-    with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
+    with connect(database) as client:
         result = client.run(fql(text))
         return result.value, result.txn_ts
 

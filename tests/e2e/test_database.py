@@ -86,7 +86,7 @@ def storefront_secret(database: Database) -> str:
 
 def test_guide_gives_an_application_a_working_key(installed: Database, tmp_path: Path) -> None:
     create, *others = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
-    installed.create(deploy.manifest(installed.cluster, replicas=1, tls={"mode": "SelfSigned"}))
+    installed.create(deploy.manifest(installed.cluster, replicas=1))
     run_commands(installed, tmp_path, create)
     first_secret = storefront_secret(installed)
 

@@ -25,8 +25,8 @@ FLAG = "--client-tls-dir"
 
 @contextmanager
 def run_guide_commands(database: Database, folder: Path) -> Iterator[str]:
-    """Run the TLS guide's commands and yield their first line while port-forward is running."""
-    (commands,) = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+    """Run the guide's first commands, and yield their first line while port-forward runs."""
+    commands = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)[0]
     (folder / "kubectl").symlink_to(database.cluster.kubectl_program)
     kubeconfig = folder / "kubeconfig"
     kubeconfig.write_bytes(database.cluster.kubeconfig.read_bytes())
@@ -64,7 +64,9 @@ def test_existing_data_is_served_over_https_after_enabling_tls(
     installed: Database, tmp_path: Path
 ) -> None:
     strategy = {"minReadySeconds": 1}
-    installed.create(deploy.manifest(installed.cluster, updateStrategy=strategy))
+    installed.create(
+        deploy.manifest(installed.cluster, updateStrategy=strategy, tls={"mode": "Disabled"})
+    )
     installed.await_ready()
     with Client(installed.endpoint(), secret=installed.secret()) as client:
         client.query('Collection.create({ name: "Kept" })')

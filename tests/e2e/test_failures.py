@@ -29,7 +29,9 @@ SLOW_SYNC_SECONDS = 1.0
 def checked_workload(members: Members, name: str) -> Iterator[Workload]:
     """Run clients during the block, then check that their history is linearizable."""
     # Enough clients that a write is always in flight when a fault is injected.
-    workload = Workload(members.endpoints, members.secret, clients=12)
+    workload = Workload(
+        members.endpoints, members.secret, ca_file=members.database.ca_file(), clients=12
+    )
     try:
         with workload:
             workload.run_until(writes=100)

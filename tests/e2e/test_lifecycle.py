@@ -13,8 +13,8 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
-from fauna_client import Client
 from support.e2e.backups import backup_env
+from support.e2e.sessions import connect
 from support.e2e.terminal import TIMEOUT_S, Terminal
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
@@ -35,8 +35,7 @@ class Session:
         self.check_and_write()
 
     def query(self, text: str) -> object:
-        endpoint, secret = self.database.endpoint(), self.database.secret()
-        with Client(endpoint=endpoint, secret=secret, query_timeout=60) as client:
+        with connect(self.database) as client:
             return client.query(text)
 
     def check_and_write(self) -> None:

@@ -15,11 +15,11 @@ from devcluster.cluster import Cluster, is_ready
 from devcluster.commands import wait_for
 from devcluster.deploy import condition
 from devcluster.providers.local.control import CUSTOM_DOMAIN
-from fauna_client import Client
 from support.e2e.backups import BackupEnv, backup_env
 from support.e2e.injector import ASSIGNED_ID, Injector, injecting, sidecar
 from support.e2e.markers import local_provider_only
 from support.e2e.services import Service, requests_received
+from support.e2e.sessions import connect
 from support.e2e.topology import FAST_UPDATES, TIMEOUT_S, Topology, pod_uids
 from support.process.driver_load import driver_load
 
@@ -190,9 +190,9 @@ def test_drivers_see_no_error_while_a_server_setting_is_rolled_out(env: BackupEn
     """The read Service selects the read replica, except while that member restarts."""
     database, topology = env.database, Topology(env.database)
     service, read_service = Service(database), Service(database, "-read")
-    before, secret = pod_uids(topology), database.secret()
+    before, secret, ca_file = pod_uids(topology), database.secret(), database.ca_file()
     topology.await_true("the read replica", lambda: {READ_REPLICA} == read_service.pods())
-    with Client(endpoints=[service.url()], secret=secret) as client:
+    with connect(database, url=service.url()) as client:
         client.query('Collection.create({ name: "T" })')
 
     def is_rolled_out() -> bool:
@@ -200,8 +200,8 @@ def test_drivers_see_no_error_while_a_server_setting_is_rolled_out(env: BackupEn
         return restarted and topology.stable_status(4) is not None
 
     with (
-        driver_load(service.url(), secret, "T.create({}).id", pauses_ms=(100, 150)) as writes,
-        driver_load(read_service.url(), secret, "T.all().first()", pauses_ms=(100, 150)) as reads,
+        driver_load(service.url(), secret, "T.create({}).id", (100, 150), ca_file) as writes,
+        driver_load(read_service.url(), secret, "T.all().first()", (100, 150), ca_file) as reads,
     ):
         wait_for(
             "reads on the read replica",
@@ -215,7 +215,7 @@ def test_drivers_see_no_error_while_a_server_setting_is_rolled_out(env: BackupEn
     print(writes, reads)
     for result in (*writes.values(), *reads.values()):
         assert ([], True) == (result.errors, result.succeeded > 0)
-    with Client(endpoints=[service.url()], secret=secret) as client:
+    with connect(database, url=service.url()) as client:
         assert sum(each.succeeded for each in writes.values()) == client.query("T.all().count()")
     assert {READ_REPLICA} == read_service.pods()
     for pod in before:

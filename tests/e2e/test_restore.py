@@ -13,11 +13,12 @@ from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database, exists
-from fauna_client import Client, fql
+from fauna_client import fql
 from support.e2e.backups import BackupEnv, backup_env, storage_spec, take_retained_backup
 from support.e2e.documents import assert_documents_intact, fill
 from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.restores import POLL_INTERVAL_S, TIMEOUT_S, Restores, format_target_time
+from support.e2e.sessions import connect
 from support.e2e.topology import under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
@@ -44,7 +45,7 @@ def first_backup(env: BackupEnv) -> str:
 
 
 def query(database: Database, text: str) -> object:
-    with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
+    with connect(database) as client:
         return client.query(text)
 
 
@@ -165,7 +166,7 @@ def sample_archive_lag(env: BackupEnv) -> Iterator[list[float]]:
 
 def commit(database: Database, text: str) -> int:
     """Run a query and return its transaction time in microseconds since 1970."""
-    with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
+    with connect(database) as client:
         return client.run(fql(text)).txn_ts
 
 

@@ -73,9 +73,8 @@ class Scenario:
         self.member, self.kube = member, Kubernetes()
         self.database = f"shop{next(DATABASE_NUMBERS)}"
         status = {"clusterID": "ab", "incarnation": 1}
-        cluster = self.put(
-            "FaunaCluster", "orders", spec={"storage": {"size": "1Gi"}}, status=status
-        )
+        spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
+        cluster = self.put("FaunaCluster", "orders", spec=spec, status=status)
         labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
         data = {"secret": b64encode(SECRET.encode()).decode()}
         self.put("Secret", "orders-root", data=data)["metadata"]["labels"] = labels

@@ -8,6 +8,7 @@ Invariants: `down` needs only the standard library. A test runs the commands tha
 """
 
 import shlex
+import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -65,13 +66,13 @@ def present(cluster: Cluster) -> None:
     if fresh:
         database.create(deploy.manifest(cluster))
     seconds = database.await_ready()
-    endpoint, secret = database.endpoint(), database.secret()
-    _write_environment(endpoint, secret)
-    show(endpoint, secret)
+    endpoint, secret, ca_file = database.endpoint(), database.secret(), database.ca_file()
+    _write_environment(FAUNA_ENDPOINT=endpoint, FAUNA_SECRET=secret, FAUNA_CA_FILE=ca_file or "")
+    show(endpoint, secret, ca_file)
     print(f"\n{cluster.kubectl('get', 'faunacluster,pods')}")
     if fresh:
         print(f"{seconds:.1f} s from apply to Ready")
-    print(f"clients: {endpoint}, secret in .run/environment\n\n{TRY_NEXT}\n\n{TRY}")
+    print(f"clients: {endpoint}, secret and CA in .run/environment\n\n{TRY_NEXT}\n\n{TRY}")
 
 
 def _write_kubectl(cluster: Cluster) -> None:
@@ -87,10 +88,12 @@ def _write_kubectl(cluster: Cluster) -> None:
     say(f"kubeconfig: {link}")
 
 
-def _write_environment(endpoint: str, secret: str) -> None:
+def _write_environment(**variables: str) -> None:
     path = run_folder() / "environment"
     path.touch(mode=0o600)
-    path.write_text(f"export FAUNA_ENDPOINT={endpoint}\nexport FAUNA_SECRET={secret}\n")
+    path.write_text(
+        "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
+    )
 
 
 def _restricted(namespace: str) -> Json:
@@ -102,6 +105,7 @@ def down() -> None:
     """Remove every cluster that was started from this checkout."""
     for name in CONVENIENCE_FILES:
         (run_folder() / name).unlink(missing_ok=True)
+    shutil.rmtree(run_folder() / deploy.CA_FOLDER, ignore_errors=True)
     for folder in clusters():
         lifecycle.down(folder)
     say("all clusters of this checkout are removed")

@@ -16,6 +16,7 @@ from fauna import fql
 from fauna.client import Client
 from fauna.http.httpx_client import HTTPXClient
 
+from devcluster.deploy import trusting
 from devcluster.progress import stage
 
 BATCH = 100
@@ -55,9 +56,9 @@ def airports() -> list[dict[str, Any]]:
     return [{**row, **{name: float(row[name]) for name in numbers}} for row in rows]
 
 
-def show(endpoint: str, secret: str) -> None:
+def show(endpoint: str, secret: str, ca_file: str | None) -> None:
     """Load the airports and print three queries with their results."""
-    with httpx.Client(timeout=SECONDS_MAX, trust_env=False) as http:
+    with httpx.Client(timeout=SECONDS_MAX, trust_env=False, verify=trusting(ca_file)) as http:
         client = Client(
             endpoint=endpoint,
             secret=secret,

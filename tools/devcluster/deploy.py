@@ -7,15 +7,18 @@ from `examples/` with the image of the current source.
 import base64
 import http.client
 import json
+import ssl
+import tempfile
 import time
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
 from devcluster.commands import run, wait_for
 from devcluster.failures import WaitTimeout
-from devcluster.paths import REPOSITORY
+from devcluster.paths import REPOSITORY, run_folder
 from devcluster.progress import stage
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
 from devcluster.tools import ensure
@@ -23,6 +26,8 @@ from devcluster.tools import ensure
 OPERATOR = "fauna-operator"
 API_PATH = "/apis/fauna.dev/v1alpha1"
 CLIENT_PORT = 8443
+CA_FOLDER = "certificates"  # in the run folder
+IP_ADDRESSES_MAX = 32  # in spec.tls.extraIPAddresses
 READY_SECONDS_MAX = 400.0  # twenty times the goal
 REACHED_SECONDS_MAX = 60.0  # kube-proxy normally programs a Service within a second
 POLL_SECONDS = 0.25
@@ -54,14 +59,28 @@ def install_operator(
 
 
 def manifest(cluster: Cluster, example: str = "orders", *, name: str = "", **spec: object) -> Json:
-    """Return an example FaunaCluster with the current image and with `spec` merged in."""
+    """Return an example FaunaCluster with the current image and with `spec` merged in.
+
+    Its certificates are also valid for the addresses at which this machine reaches node ports.
+    """
     repository, _, tag = cluster.images["faunadb"].rpartition(":")
     patch = {"spec": {"image": {"repository": repository, "tag": tag}, **spec}}
     path = REPOSITORY / "examples" / f"{example}.yaml"
     local = ("patch", "--local", "--type=merge", "-o", "json", "-f", str(path))
     found: Json = json.loads(cluster.kubectl(*local, "-p", json.dumps(patch)))
     found["metadata"]["name"] = name or found["metadata"]["name"]
+    addresses = ["127.0.0.1", cluster.node_address, *_node_addresses(cluster).values()]
+    addresses = list(dict.fromkeys(addresses))[:IP_ADDRESSES_MAX]
+    found["spec"].setdefault("tls", {}).setdefault("extraIPAddresses", addresses)
     return found
+
+
+def _node_addresses(cluster: Cluster) -> dict[str, str]:
+    """Return the IP address of each node, by name."""
+    return {
+        node["metadata"]["name"]: node["status"]["addresses"][0]["address"]
+        for node in cluster.api.items("/api/v1/nodes")
+    }
 
 
 @dataclass(frozen=True)
@@ -119,6 +138,33 @@ class Database:
         )
         return base64.b64decode(found["data"]["secret"]).decode()
 
+    def ca_file(self) -> str | None:
+        """Save the published CA certificates and return the path, or None if TLS is disabled."""
+        if self.resource()["spec"]["tls"]["mode"] == "Disabled":
+            return None
+        config_maps = f"/api/v1/namespaces/{self.namespace}/configmaps"
+        [published] = wait_for(
+            f"the ConfigMap {self.name}-ca",
+            lambda: (
+                self.cluster.api.items(f"{config_maps}?fieldSelector=metadata.name={self.name}-ca")
+                or None
+            ),
+            seconds_max=REACHED_SECONDS_MAX,
+        )
+        folder = run_folder() / CA_FOLDER
+        folder.mkdir(parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile("w", dir=folder, delete=False) as file:
+            file.write(published["data"]["ca.crt"])
+        # The file is replaced atomically, because a client in another thread may be loading it.
+        return str(Path(file.name).replace(folder / f"{self.namespace}.{self.name}.crt"))
+
+    def await_url(self, host: str, port: int) -> str:
+        """Wait until a member responds at an address, and return the URL for clients."""
+        ca_file = self.ca_file()
+        reached = partial(responds, host, port, ca_file)
+        wait_for(f"{self.name} at {host}:{port}", reached, seconds_max=REACHED_SECONDS_MAX)
+        return f"{'https' if ca_file else 'http'}://{host}:{port}"
+
     def pods(self) -> list[Json]:
         """Return the member pods, ordered by member ID."""
         selector = f"labelSelector=fauna.dev/cluster={self.name},fauna.dev/component=member"
@@ -131,11 +177,8 @@ class Database:
 
     def endpoints_via_nodes(self) -> list[str]:
         """Return NodePort URLs on three nodes, so that clients survive the failure of a node."""
-        addresses = [
-            node["status"]["addresses"][0]["address"]
-            for node in self.cluster.api.items("/api/v1/nodes")
-            if node["metadata"]["name"] in self.cluster.node_names
-        ]
+        nodes = _node_addresses(self.cluster)
+        addresses = [nodes[name] for name in nodes if name in self.cluster.node_names]
         return [self._cluster_endpoint(address) for address in addresses[:3]]
 
     def endpoints(self) -> list[str]:
@@ -143,10 +186,7 @@ class Database:
 
         Each URL uses the member's own node, so that a node failure affects only that member's URL.
         """
-        addresses = {
-            node["metadata"]["name"]: node["status"]["addresses"][0]["address"]
-            for node in self.cluster.api.items("/api/v1/nodes")
-        }
+        addresses = _node_addresses(self.cluster)
         return [
             self._expose(
                 f"{pod['metadata']['name']}-outside",
@@ -177,15 +217,25 @@ class Database:
         }
         path = f"/api/v1/namespaces/{self.namespace}/services/{service}"
         made = self.cluster.api.apply(path, wanted, "kind-test-helpers")
-        host, port = self.cluster.reachable_address(address, made["spec"]["ports"][0]["nodePort"])
-        reached = partial(responds, host, port)
-        wait_for(f"{service} at {host}:{port}", reached, seconds_max=REACHED_SECONDS_MAX)
-        return f"http://{host}:{port}"
+        node_port = made["spec"]["ports"][0]["nodePort"]
+        return self.await_url(*self.cluster.reachable_address(address, node_port))
 
 
-def responds(host: str, port: int) -> bool:
+def trusting(ca_file: str | None) -> ssl.SSLContext:
+    """Return a client's TLS context that trusts the CAs in `ca_file`, or no CA for None."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if ca_file:
+        context.load_verify_locations(ca_file)
+    return context
+
+
+def responds(host: str, port: int, ca_file: str | None) -> bool:
     """Return whether a member responds. A published port accepts connections even without one."""
-    connection = http.client.HTTPConnection(host, port, timeout=2)
+    connection = (
+        http.client.HTTPSConnection(host, port, timeout=2, context=trusting(ca_file))
+        if ca_file
+        else http.client.HTTPConnection(host, port, timeout=2)
+    )
     try:
         connection.request("GET", "/ping")
         connection.getresponse()

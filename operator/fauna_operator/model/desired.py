@@ -8,6 +8,7 @@ Note: add a field only together with the code that implements it.
 import re
 from collections.abc import Mapping
 from fractions import Fraction
+from ipaddress import ip_address
 from typing import Any
 
 import msgspec
@@ -180,9 +181,10 @@ class ServerSecret(msgspec.Struct, frozen=True, rename="camel"):
 class Tls(msgspec.Struct, frozen=True, rename="camel"):
     """TLS for client connections. Connections between members always use mutual TLS."""
 
-    mode: str = "Disabled"  # plain HTTP; or "SelfSigned" or "Secret"
+    mode: str = "SelfSigned"  # or "Secret", or "Disabled" for plain HTTP
     secret: ServerSecret = ServerSecret()  # used in mode "Secret"
     extra_dns_names: tuple[str, ...] = msgspec.field(name="extraDNSNames", default=())
+    extra_ip_addresses: tuple[str, ...] = msgspec.field(name="extraIPAddresses", default=())
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
@@ -316,8 +318,8 @@ class Desired(msgspec.Struct, frozen=True):
         """Return a member's DNS name, which is its address in the Raft configuration."""
         return f"{self.member(member_id)}.{self.name}-members.{self.namespace}.svc"
 
-    def certificate_dns_names(self, member_id: int) -> tuple[str, ...]:
-        """Return the DNS names for a member's certificate.
+    def certificate_hosts(self, member_id: int) -> tuple[str, ...]:
+        """Return the DNS names, and then the IP addresses, for a member's certificate.
 
         In TLS mode SelfSigned, these include the Service names that clients connect to.
         """
@@ -330,7 +332,8 @@ class Desired(msgspec.Struct, frozen=True):
         service_names = tuple(
             service + scope for service in services for scope in (*scopes, f"{scopes[-1]}.{domain}")
         )
-        return (*own, *service_names, "localhost", *self.spec.tls.extra_dns_names)
+        addresses = (str(ip_address(text)) for text in self.spec.tls.extra_ip_addresses)
+        return (*own, *service_names, "localhost", *self.spec.tls.extra_dns_names, *addresses)
 
     @property
     def root_secret(self) -> str:

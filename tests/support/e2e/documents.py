@@ -111,6 +111,7 @@ def _client(database: Database) -> Client:
     client = Client(
         endpoints=database.endpoints_via_nodes(),
         secret=database.secret(),
+        ca_file=database.ca_file(),
         connect_timeout=QUERY_TIMEOUT_S,
         query_timeout=QUERY_TIMEOUT_S,
     )

@@ -38,7 +38,7 @@ class Writers:
     """
 
     def __init__(self, database: Database) -> None:
-        self._endpoints, self._secret = database.endpoints_via_nodes(), database.secret()
+        self._connect = _connector(database)
         self.acknowledged: dict[int, int] = {}
         self._numbers = itertools.count(1)
         self._stopped = threading.Event()
@@ -70,10 +70,8 @@ class Writers:
     def read_back(self, copy: Database | None = None) -> set[int]:
         """Return the numbers that can be read now, from `copy` if it is given."""
         found: set[int] = set()
-        endpoints, secret = (
-            (copy.endpoints_via_nodes(), copy.secret()) if copy else (self._endpoints, self._secret)
-        )
-        with contextlib.closing(ClientSession(endpoints, secret)) as session:
+        connect = _connector(copy) if copy else self._connect
+        with contextlib.closing(connect()) as session:
             for first in range(1, max(self.acknowledged) + 1, CHUNK):
                 read_chunk = partial(
                     try_query, session, _RANGE, first=first, last=first + CHUNK - 1
@@ -92,7 +90,13 @@ class Writers:
                 self.acknowledged[number] = ts
 
     def _session(self) -> contextlib.closing[ClientSession]:
-        return contextlib.closing(ClientSession(self._endpoints, self._secret))
+        return contextlib.closing(self._connect())
+
+
+def _connector(database: Database) -> partial[ClientSession]:
+    return partial(
+        ClientSession, database.endpoints_via_nodes(), database.secret(), database.ca_file()
+    )
 
 
 def try_query(session: ClientSession, text: str, **values: int) -> list[int] | None:

@@ -4,6 +4,7 @@ The resource's status can be several seconds old. A test that injects a fault in
 the current leader, so it queries the members.
 """
 
+import ssl
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -13,7 +14,7 @@ import msgspec
 from devcluster.api import Json
 from devcluster.cluster import is_ready
 from devcluster.commands import wait_for
-from devcluster.deploy import Database, condition
+from devcluster.deploy import Database, condition, trusting
 from fauna_client.endpoints import Cluster as ClusterInfo
 
 REQUEST_TIMEOUT_S = 2.0
@@ -34,6 +35,10 @@ class Members:
     @cached_property
     def endpoints(self) -> list[str]:
         return self.database.endpoints()
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return trusting(self.database.ca_file())
 
     def leader(self) -> str:
         """Wait until a majority reports the same leader, and return the name of its pod."""
@@ -98,6 +103,7 @@ class Members:
                     headers={"Authorization": f"Bearer {self.secret}"},
                     timeout=REQUEST_TIMEOUT_S,
                     trust_env=False,
+                    verify=self._tls,
                 )
                 info = msgspec.json.decode(response.content, type=ClusterInfo)
             except (httpx.HTTPError, msgspec.MsgspecError):

@@ -1,13 +1,11 @@
 """Access to a FaunaCluster through the Services that the operator creates."""
 
 from dataclasses import dataclass
-from functools import partial
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from devcluster.api import Json
-from devcluster.commands import wait_for
-from devcluster.deploy import REACHED_SECONDS_MAX, Database, responds
+from devcluster.deploy import Database
 
 
 @dataclass(frozen=True)
@@ -32,9 +30,7 @@ class Service:
         """Wait until the Service's node port responds, and return its URL."""
         cluster = self.database.cluster
         node_port = self.resource()["spec"]["ports"][0]["nodePort"]
-        host, port = cluster.reachable_address(cluster.node_address, node_port)
-        wait_for(self.name, partial(responds, host, port), seconds_max=REACHED_SECONDS_MAX)
-        return f"http://{host}:{port}"
+        return self.database.await_url(*cluster.reachable_address(cluster.node_address, node_port))
 
     def pods(self) -> set[str]:
         """Return the names of the pods that receive new connections."""

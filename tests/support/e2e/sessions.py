@@ -22,9 +22,20 @@ from fauna.errors import (
 from fauna.http.httpx_client import HTTPXClient
 
 import fauna_client
+from devcluster.deploy import Database, trusting
 
 QUERY_TIMEOUT_S = 10.0
 CONNECT_TIMEOUT_S = 60.0
+
+
+def connect(database: Database, secret: str = "", url: str = "") -> fauna_client.Client:
+    """Return a client that trusts the published CA. The defaults are the root and a node port."""
+    return fauna_client.Client(
+        url or database.endpoint(),
+        secret=secret or database.secret(),
+        ca_file=database.ca_file(),
+        query_timeout=60,
+    )
 
 
 class Refused(Exception):
@@ -57,10 +68,11 @@ class Session(Protocol):
 class ClientSession:
     """A session over `fauna_client`, which discovers members and fails over by itself."""
 
-    def __init__(self, endpoints: Sequence[str], secret: str) -> None:
+    def __init__(self, endpoints: Sequence[str], secret: str, ca_file: str | None = None) -> None:
         self._client = fauna_client.Client(
             endpoints=endpoints,
             secret=secret,
+            ca_file=ca_file,
             connect_timeout=CONNECT_TIMEOUT_S,
             query_timeout=QUERY_TIMEOUT_S,
         )
@@ -90,9 +102,14 @@ class ClientSession:
 class DriverSession:
     """A session over the official driver that moves to the next endpoint after a failure."""
 
-    def __init__(self, endpoints: Sequence[str], secret: str, first: int = 0) -> None:
+    def __init__(
+        self, endpoints: Sequence[str], secret: str, ca_file: str | None = None, first: int = 0
+    ) -> None:
         timeout = httpx.Timeout(QUERY_TIMEOUT_S + 1, connect=2.0)
-        self._http_clients = [httpx.Client(timeout=timeout, trust_env=False) for _ in endpoints]
+        self._http_clients = [
+            httpx.Client(timeout=timeout, trust_env=False, verify=trusting(ca_file))
+            for _ in endpoints
+        ]
         self._drivers = [
             Driver(
                 endpoint=endpoint,

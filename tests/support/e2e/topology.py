@@ -144,7 +144,10 @@ def under_load(
     """
     fill(database, megabytes)
     workload = Workload(
-        endpoints or database.endpoints_via_nodes(), database.secret(), clients=clients
+        endpoints or database.endpoints_via_nodes(),
+        database.secret(),
+        ca_file=database.ca_file(),
+        clients=clients,
     )
     try:
         with workload:

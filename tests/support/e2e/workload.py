@@ -86,12 +86,13 @@ class Workload:
         endpoints: Sequence[str],
         secret: str = SECRET,
         *,
+        ca_file: str | None = None,
         clients: int = 6,
         registers: int = 8,
         accounts: int = 4,
         seed: int = 0,
     ) -> None:
-        self._endpoints, self._secret = endpoints, secret
+        self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
         self._clients, self._seed = clients, seed
         self._registers = [str(1000 + number) for number in range(registers)]
         self._accounts = [str(1000 + number) for number in range(accounts)]
@@ -355,8 +356,8 @@ class Workload:
 
     def _session(self, number: int) -> Session:
         if number % 2:
-            return DriverSession(self._endpoints, self._secret, number)
-        return ClientSession(self._endpoints, self._secret)
+            return DriverSession(self._endpoints, self._secret, self._ca_file, number)
+        return ClientSession(self._endpoints, self._secret, self._ca_file)
 
 
 class _RecordingClient:

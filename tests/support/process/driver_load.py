@@ -16,6 +16,7 @@ from fauna.client import Client
 from fauna.errors import FaunaException
 from fauna.http.httpx_client import HTTPXClient
 
+from devcluster.deploy import trusting
 from support.process.javascript import run_script
 
 SCRIPT = Path(__file__).with_name("restarts.cjs")
@@ -34,7 +35,11 @@ class DriverResult:
 
 @contextlib.contextmanager
 def driver_load(
-    endpoint: str, secret: str, query: str, pauses_ms: Sequence[int] = (0, 0, 5, 50)
+    endpoint: str,
+    secret: str,
+    query: str,
+    pauses_ms: Sequence[int] = (0, 0, 5, 50),
+    ca_file: str | None = None,
 ) -> Iterator[dict[str, DriverResult]]:
     """Repeat `query` with both drivers. The results, by driver, are filled in on exit.
 
@@ -45,9 +50,11 @@ def driver_load(
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(2) as pool:
         stop = Path(folder, "stop")
         pause_s = max(PAUSE_MS_MIN, min(pauses_ms)) / 1000
-        python = pool.submit(_python, endpoint, secret, query, stop, pause_s)
+        python = pool.submit(_python, endpoint, secret, query, stop, pause_s, ca_file=ca_file)
         arguments = (endpoint, secret, query, str(stop), *map(str, pauses_ms))
-        javascript = pool.submit(run_script, SCRIPT, *arguments, timeout_s=LOAD_S_MAX)
+        javascript = pool.submit(
+            run_script, SCRIPT, *arguments, timeout_s=LOAD_S_MAX, ca_file=ca_file
+        )
         try:
             yield results
         finally:
@@ -58,10 +65,14 @@ def driver_load(
         results["javascript"] = DriverResult(**json.loads(completed.stdout))
 
 
-def _python(endpoint: str, secret: str, query: str, stop: Path, pause_s: float) -> DriverResult:
+def _python(
+    endpoint: str, secret: str, query: str, stop: Path, pause_s: float, *, ca_file: str | None
+) -> DriverResult:
     result = DriverResult()
     # By default, all instances of the driver share one connection pool that is never closed.
-    with httpx.Client(timeout=QUERY_TIMEOUT_S + 5, trust_env=False) as http:
+    with httpx.Client(
+        timeout=QUERY_TIMEOUT_S + 5, trust_env=False, verify=trusting(ca_file)
+    ) as http:
         client = Client(
             endpoint=endpoint,
             secret=secret,

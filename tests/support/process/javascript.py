@@ -30,8 +30,11 @@ def install_with_npm(recipe: Recipe, folder: Path) -> None:
     )
 
 
-def run_script(script: Path, *args: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
-    """Run a script that may `require("fauna")`."""
+def run_script(
+    script: Path, *args: str, timeout_s: float, ca_file: str | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run a script that may `require("fauna")`. It also trusts the CAs in `ca_file`."""
+    trust = {"NODE_EXTRA_CA_CERTS": ca_file} if ca_file else {}
     modules = ensure(DRIVER, {**BUILDERS, DRIVER: install_with_npm})
     return subprocess.run(
         [str(ensure(NODE)), str(script), *args],
@@ -39,5 +42,5 @@ def run_script(script: Path, *args: str, timeout_s: float) -> subprocess.Complet
         text=True,
         timeout=timeout_s,
         check=False,
-        env={**os.environ, "NODE_PATH": str(modules), "FAUNA_SECRET": SECRET},
+        env={**os.environ, **trust, "NODE_PATH": str(modules), "FAUNA_SECRET": SECRET},
     )

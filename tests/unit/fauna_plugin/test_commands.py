@@ -498,6 +498,7 @@ def test_shell_sends_queries_with_root_secret(
     plugin: Plugin, member_requests: list[Object]
 ) -> None:
     """With -c it runs one query and exits with 1 on error. Otherwise it runs each input line."""
+    put_cluster(plugin, tls={"mode": "Disabled"})
     one = plugin.run("shell", "orders", "-c", "1")
     assert (0, '{\n  "n": 1\n}\n') == (one.exit_code, one.output)
     wrong = plugin.run("shell", "orders", "-c", "wrong")

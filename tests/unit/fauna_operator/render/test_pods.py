@@ -9,7 +9,7 @@ from fauna_operator.render import member_pod, member_pvc, services, template_has
 from fauna_operator.render.network import disruption_budget
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "51429e99ce68"
+GOLDEN = "42dc2ba3a50b"
 
 
 def desired(**spec: Any) -> Desired:

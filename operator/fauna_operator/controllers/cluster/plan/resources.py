@@ -144,14 +144,14 @@ def _certificates_to_issue(view: View, ca_fingerprint: str) -> list[Action]:
             certificate is None
             or (certificate.ca_fingerprint, certificate.cluster_id)
             != (ca_fingerprint, view.identity.cluster_id)
-            or certificate.hosts != desired.certificate_dns_names(member_id)
+            or certificate.hosts != desired.certificate_hosts(member_id)
             or certificate.not_after - view.now < RENEW_BEFORE_S
         ):
             member_ids.append(member_id)
     return [
         IssueCertificate(
             f"{desired.name}-member-tls-{member_id}",
-            desired.certificate_dns_names(member_id),
+            desired.certificate_hosts(member_id),
             view.identity.cluster_id,
         )
         for member_id in member_ids

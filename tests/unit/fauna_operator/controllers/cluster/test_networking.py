@@ -130,7 +130,7 @@ def test_service_ignores_fields_of_others_but_notices_a_removed_option() -> None
 
 def test_certificates_use_the_cluster_domain() -> None:
     cluster = desired(clusterDomain="k8s.example", tls={"mode": "SelfSigned"})
-    hosts = cluster.certificate_dns_names(1)
+    hosts = cluster.certificate_hosts(1)
 
     assert "orders-read.shop.svc.k8s.example" in hosts
     assert "orders-1.orders-members.shop.svc.k8s.example" in hosts

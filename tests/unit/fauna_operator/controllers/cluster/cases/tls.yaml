@@ -1,13 +1,13 @@
 # Client TLS (spec.tls). plan/test_cases.py describes the keys.
-- name: SelfSigned publishes the CA in a ConfigMap
-  spec: {tls: {mode: SelfSigned}}
+- name: the CA is published in a ConfigMap by default
+  published_ca: outdated
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [apply ConfigMap orders-ca]
 - name: SelfSigned reissues certificates that lack the Service names
   spec: {tls: {mode: SelfSigned}}
-  certificate_dns_names: 3
+  certificate_hosts: 3
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
@@ -15,7 +15,12 @@
     - issue certificate orders-member-tls-1
     - issue certificate orders-member-tls-2
     - issue certificate orders-member-tls-3
-    - apply ConfigMap orders-ca
+- name: without client TLS the CA is not published
+  spec: {tls: {mode: Disabled}}
+  published_ca: outdated
+  pvcs: [1, 2, 3]
+  pods: [1, 2, 3]
+  voters: [1, 2, 3]
 - name: user-provided certificate needs no action
   spec: {tls: {mode: Secret, secret: {serverSecretName: orders-tls}}}
   pvcs: [1, 2, 3]

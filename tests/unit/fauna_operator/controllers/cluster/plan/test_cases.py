@@ -38,7 +38,7 @@ from fauna_operator.model import (
     Pvc,
     TemplateHistory,
 )
-from fauna_operator.render import disruption_budget, services, template_hash
+from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
 
 CASES = [
     pytest.param(case, id=case["name"])
@@ -143,6 +143,7 @@ def _inventory(
     manifests = (
         *services(desired, read_replicas_only=has_readers),
         disruption_budget(desired, voters),
+        ca_config_map(desired, case.get("published_ca", "PEM")),
     )
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
@@ -155,7 +156,7 @@ def _inventory(
         certificates={
             member_id: Certificate(
                 ID,
-                desired.certificate_dns_names(member_id)[: case.get("certificate_dns_names")],
+                desired.certificate_hosts(member_id)[: case.get("certificate_hosts")],
                 not_after,
                 "ca",
             )
