@@ -14,10 +14,11 @@ import hashlib
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable
+from functools import lru_cache
 from http import HTTPStatus
 from time import monotonic
 
-from faunadb.api.auth.header import Authenticator, is_root_with_built_in_role
+from faunadb.api.auth.header import HEADERS_CACHED_MAX, Authenticator, is_root_with_built_in_role
 from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
 from faunadb.api.ports import Database
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
@@ -176,5 +177,6 @@ def _probe_result(caller: Caller, outcome: Outcome) -> Caller | FaunaError:
     return unauthorized() if outcome.http_status == HTTPStatus.UNAUTHORIZED else caller
 
 
+@lru_cache(HEADERS_CACHED_MAX)
 def _digest(authorization: str) -> bytes:
     return hashlib.blake2b(authorization.encode(), digest_size=16).digest()

@@ -3,6 +3,8 @@
 Pipelined requests wait in `_queue` and are handled sequentially, so each sees the effects of the
 previous one. Protocol errors are queued as ready-made responses to keep their order.
 
+A request whose head is in `KnownHeads` bypasses the parser, which stays between two messages.
+
 An `Upgrade: h2c` offer is accepted only for event streams. HTTP/2 sends each event in its own
 frame, and Fauna's JVM driver reads only one event from each chunk of data that it receives.
 
@@ -16,7 +18,7 @@ import re
 import sys
 from collections import deque
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import httptools
 
@@ -25,6 +27,7 @@ from faunadb.api.routes import Request
 from faunadb.api.streams import StreamingResponse, StreamProducer
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.known_heads import Shape
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 from faunadb.api.transport.upload import HEADER_OVERHEAD_BYTES, Upload
@@ -103,6 +106,8 @@ class Http1:
         self._dispatched: Request | None = None  # the request whose query is in progress
         self._probed_bytes = 0  # of its response, which `_probe` has already sent
         self._upload: Upload | None = None  # the request whose body is being received
+        self._body_bytes_left = 0  # of that request, if it has bypassed the parser
+        self._new_shape: Shape | None = None  # of the head that the parser is reading
         self._start_message()
 
     def _start_message(self) -> None:
@@ -137,7 +142,8 @@ class Http1:
         while data and not self._finished:
             data = self._feed(data)
         self._pump()
-        self._update_reading()
+        if self._queue or self._finished or self._reading_paused:
+            self._update_reading()
 
     def _end_throttle(self) -> None:
         self._throttled = False
@@ -149,6 +155,44 @@ class Http1:
         self._pump()
 
     def _feed(self, data: bytes) -> bytes:
+        """Process the start of `data`, and return the rest."""
+        if self._body_bytes_left:
+            rest = self._read_body(data)
+        elif self._request_began_s is not None:
+            rest = self._parse(data)
+        else:
+            rest = self._read_head(data)
+        if self._rejection is not None:
+            self._fail(self._rejection)
+        elif self._upload is not None and self._upload.must_verify:
+            self._upload.verify(self._on_verified)
+        elif self._wants_continue:
+            self._send_continue()
+        return rest
+
+    def _read_head(self, data: bytes) -> bytes:
+        """Begin the request at the start of `data`, without the parser if its head is known."""
+        known, head_bytes = self._state.known_heads.match(data)
+        if not isinstance(known, Request):
+            self._new_shape = known
+            rest = self._parse(data)
+            self._new_shape = None
+            return rest
+        self._h2c_settings, self._next_h2c_settings = self._next_h2c_settings, None
+        self._request_began_s = self._state.now_s()
+        self._body_bytes_left = self._begin_upload(known, self._request_began_s).declared_bytes
+        return self._read_body(data[head_bytes:])
+
+    def _read_body(self, data: bytes) -> bytes:
+        body = data[: self._body_bytes_left]
+        if body:
+            self._body_bytes_left -= len(body)
+            self.on_body(body)
+        if not self._body_bytes_left:
+            self._end_upload(keep_alive=True)
+        return data[len(body) :]
+
+    def _parse(self, data: bytes) -> bytes:
         """Parse `data`. After an upgrade request, return the bytes that must be parsed again."""
         rest, before = b"", self._progress()
         try:
@@ -158,18 +202,26 @@ class Http1:
                 rest = self._decline_upgrade() + data[upgrade.args[0] :]
         except httptools.HttpParserError:
             self._rejection = self._rejection or _BAD_REQUEST
-        if self._rejection is not None:
-            self._fail(self._rejection)
-            return b""
         if before == self._progress():
             self._unfinished_bytes += len(data)  # bounds a partial line buffered in the parser
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
-            self._fail(_BAD_REQUEST)
-        if self._upload is not None and self._upload.must_verify:
-            self._upload.verify(self._on_verified)
-        else:
-            self._send_continue()
+            self._rejection = self._rejection or _BAD_REQUEST
         return rest
+
+    def _begin_upload(self, request: Request, began_s: float) -> Upload:
+        upload = self._upload = Upload(self._state, self._intake, request, began_s)
+        if upload.declared_bytes > self._limits.request_bytes_max:
+            self._rejection = self._state.too_large
+        elif self._queue or self._responding or not upload.is_trusted:
+            self._rejection = upload.reserve_headers()  # the connection limit bounds the others
+        return upload
+
+    def _end_upload(self, *, keep_alive: bool) -> None:
+        self._request_began_s = None
+        if self._rejection is None and self._upload is not None:
+            self._upload.finish()
+            self._queue.append((self._upload, keep_alive))
+            self._upload, self._wants_continue = None, False
 
     def _send_continue(self) -> None:
         if self._wants_continue:
@@ -259,11 +311,10 @@ class Http1:
             target = _ABSOLUTE.sub("/", target)
         request = Request(method, target, self._headers, b"")
         assert self._request_began_s is not None
-        upload = self._upload = Upload(self._state, self._intake, request, self._request_began_s)
-        if upload.is_too_large:
-            self._rejection = self._state.too_large
-        elif self._queue or self._responding or not upload.is_trusted:
-            self._rejection = upload.reserve_headers()  # the connection limit bounds the others
+        upload = self._begin_upload(request, self._request_began_s)
+        shape, self._new_shape = self._new_shape, None
+        if shape is not None and upload.is_trusted and self._parser.should_keep_alive():
+            self._state.known_heads.remember(shape, request)
         self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"
 
     def on_body(self, body: bytes) -> None:
@@ -273,13 +324,8 @@ class Http1:
             self._unfinished_bytes = 0
 
     def on_message_complete(self) -> None:
-        self._request_began_s = None
+        self._end_upload(keep_alive=self._parser.should_keep_alive())
         self._in_headers, self._header_bytes = True, 0
-        if self._rejection is not None or self._upload is None:
-            return
-        self._upload.finish()
-        self._queue.append((self._upload, self._parser.should_keep_alive()))
-        self._upload, self._wants_continue = None, False
         self._target, self._headers, self._body_bytes = b"", {}, 0
 
     # ------------------------------------------------------------ request dispatch
@@ -290,30 +336,31 @@ class Http1:
             return
         self._pumping = True
         while self._queue and not self._responding and not self._paused:
-            request, keep_alive = self._queue.popleft()
+            queued, keep_alive = self._queue.popleft()
             self._responding = True
-            if isinstance(request, Response):
-                self._respond(request, "", keep_alive=False)
-            else:
-                self._handle(request, keep_alive=keep_alive)
+            if isinstance(queued, Response):
+                self._respond(queued, "", keep_alive=False)
+                continue
+            self._dispatched = queued.request
+            self._state.dispatch(queued.request, partial(self._on_response, queued, keep_alive))
+            if self._eof_received:
+                self._schedule_probe()
         self._pumping = False
 
-    def _handle(self, upload: Upload, *, keep_alive: bool) -> None:
-        request, method = upload.request, upload.request.method
+    def _on_response(
+        self,
+        upload: Upload,
+        keep_alive: bool,  # noqa: FBT001 - bound by `partial`
+        response: Response | StreamingResponse,
+    ) -> None:
+        upload.release()
+        request = upload.request
+        self._dispatched = request.cancel = None
         trace = response_traceparent(request.headers.get("traceparent"))
-
-        def respond(response: Response | StreamingResponse) -> None:
-            upload.release()
-            self._dispatched = request.cancel = None
-            if not isinstance(response, StreamingResponse):
-                self._respond(response, method, keep_alive=keep_alive, trace=trace)
-            elif not self._upgrade_to_http2(response, request):
-                self._begin_stream(response, trace)
-
-        self._dispatched = request
-        self._state.dispatch(request, respond)
-        if self._eof_received:
-            self._schedule_probe()
+        if isinstance(response, Response):
+            self._respond(response, request.method, keep_alive=keep_alive, trace=trace)
+        elif not self._upgrade_to_http2(response, request):
+            self._begin_stream(response, trace)
 
     def _schedule_probe(self) -> None:
         if self._dispatched is not None and self._probed_bytes < len(_PROBE_DELAYS_S):
@@ -394,14 +441,16 @@ class Http1:
         keep = keep_alive and not response.close
         keep = keep and not self._state.wants_reconnect(self._connected_s)
         keep = keep and not (self._eof_received and not self._queue)
-        head = _cached_head(response.status, response.headers)
-        end = b"content-length: %d\r\n%s%s\r\n" % (
-            len(response.body),
-            b"traceparent: %s\r\n" % trace if trace else b"",
-            b"" if keep else b"connection: close\r\n",
+        self._transport.write(
+            b"%bcontent-length: %d\r\n%b%b\r\n%b"
+            % (
+                _cached_head(response.status, response.headers)[self._probed_bytes :],
+                len(response.body),
+                b"traceparent: %b\r\n" % trace if trace else b"",
+                b"" if keep else b"connection: close\r\n",
+                b"" if method == "HEAD" else response.body,
+            )
         )
-        body = b"" if method == "HEAD" else response.body
-        self._transport.write(head[self._probed_bytes :] + end + body)
         self._probed_bytes = 0
         self._count_unsent()
         self._idle_since_s = self._state.now_s()

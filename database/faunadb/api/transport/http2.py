@@ -198,7 +198,10 @@ class Http2:
             self._close(ErrorCode.PROTOCOL_ERROR)
         else:
             self._handle_events()
-            self._schedule_flush()
+            if not self._closed and (
+                self._session.want_write or self._output or self._unsent_bytes
+            ):
+                self._schedule_flush()
 
     def _handle_events(self) -> None:
         while events := self._session.events():
@@ -217,7 +220,11 @@ class Http2:
         request = Request(fields[":method"], fields.get(":path", ""), fields, b"")
         upload = Upload(self._state, self._intake, request, self._state.now_s())
         stream = self._streams[stream_id] = _Stream(request, upload)
-        rejection = self._state.too_large if upload.is_too_large else upload.reserve_headers()
+        rejection = None
+        if upload.declared_bytes > self._limits.request_bytes_max:
+            rejection = self._state.too_large
+        elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:
+            rejection = upload.reserve_headers()  # the connection limit bounds the others
         if rejection is not None or event.end_stream or not upload.is_trusted:
             self._advance(stream_id, stream, rejection, is_complete=event.end_stream)
 

@@ -68,25 +68,40 @@ class Lane:
             priority = max(self._round, self._last_rounds.get(database, 0)) + 1
             self._last_rounds[database] = priority
         heapq.heappush(self._waiting, (priority, next(self._sequence), intake))
+        self._schedule_end()
+
+    def offer(self, intake: "Intake") -> None:
+        """Give `intake` a turn at once if no connection is waiting, and otherwise queue one."""
+        if self._waiting or self._is_running or self._spent_s >= self._slice_s:
+            self.add(intake)
+        else:
+            self._run_turn(intake)
+            if self._spent_s > TURN_S:  # less is carried over, which saves an iteration
+                self._schedule_end()
+        if self._waiting:
+            self._run()
+
+    def _run(self) -> None:
+        """Run the waiting turns that fit into the current slice."""
+        while self._waiting and self._spent_s < self._slice_s and not self._is_running:
+            self._round, _, intake = heapq.heappop(self._waiting)
+            self._run_turn(intake)
+
+    def _run_turn(self, intake: "Intake") -> None:
+        self._is_running, began_s = True, monotonic()
+        try:
+            intake.take_turn(began_s + TURN_S)
+        finally:
+            self._is_running = False
+        took_s = monotonic() - began_s
+        self._spent_s += took_s
+        if not intake.is_authenticated:
+            self._anonymous_s += took_s
+
+    def _schedule_end(self) -> None:
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._end_slice)
-
-    def run(self) -> None:
-        """Run the waiting turns that fit into the current slice."""
-        if self._is_running:
-            return
-        self._is_running = True
-        try:
-            while self._waiting and self._spent_s < self._slice_s:
-                (self._round, _, intake), began_s = heapq.heappop(self._waiting), monotonic()
-                intake.take_turn(began_s + TURN_S)
-                took_s = monotonic() - began_s
-                self._spent_s += took_s
-                if not intake.is_authenticated:
-                    self._anonymous_s += took_s
-        finally:
-            self._is_running = False
 
     def _end_slice(self) -> None:
         if self._anonymous_s and self._spent_s >= self._slice_s:
@@ -99,7 +114,7 @@ class Lane:
         self._is_scheduled = bool(self._waiting)
         if self._waiting:
             self._loop.call_soon(self._end_slice)
-            self.run()
+            self._run()
         else:
             self._last_rounds.clear()
 
@@ -142,6 +157,7 @@ class Intake:
     ) -> None:
         self._budgets, self._transport = budgets, transport
         self._on_authenticated = on_authenticated
+        self._lane = budgets.anonymous_lane
         self.parser: Parser | None = None
         self.source = ""  # the IP address of the peer
         self.is_authenticated = False
@@ -163,7 +179,7 @@ class Intake:
         self.tenant = tenant
         if not tenant or budgets.connections.allows(tenant, 1):
             budgets.connections.take(tenant, 1)
-            self.is_authenticated = True
+            self.is_authenticated, self._lane = True, budgets.authenticated_lane
             self._on_authenticated()
             self.measure()
 
@@ -182,8 +198,9 @@ class Intake:
         if self._is_closed:
             return
         self._data, self._at = self._data[self._at :] + data, 0
-        self._enqueue()
-        self._lane.run()
+        if not self._is_queued and not self._holds:
+            self._is_queued = True
+            self._lane.offer(self)
         if self._data:
             self._update_reading()
             self.measure()
@@ -257,11 +274,6 @@ class Intake:
         self.parser = None
         self._holds.clear()
         self._budgets.record(self, 0)
-
-    @property
-    def _lane(self) -> Lane:
-        budgets = self._budgets
-        return budgets.authenticated_lane if self.is_authenticated else budgets.anonymous_lane
 
     def _enqueue(self) -> None:
         if self._data and not self._is_queued and not self._holds:

@@ -6,17 +6,20 @@ all timeouts.
 
 import asyncio
 from collections.abc import Callable
+from functools import lru_cache
 
 from faunadb.api.limits import Limits
 from faunadb.api.responses import Response, error_response
 from faunadb.api.routes import Request, Respond, Routes
 from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.api.transport.intake import InputBudgets
+from faunadb.api.transport.known_heads import KnownHeads
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 from faunadb.node.tenants.shares import Shares
 
 THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
+TENANTS_CACHED_MAX = 1024
 
 
 class ServerState:
@@ -28,11 +31,12 @@ class ServerState:
         self.input = InputBudgets(
             limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
         )
+        self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
         self.requests_in_flight = 0
-        self.bodies_bytes = 0
-        self.tenant = routes.tenant
+        self.bodies_bytes = 0  # reserved by `Upload`
+        self.tenant = lru_cache(TENANTS_CACHED_MAX)(routes.tenant)  # cleared by every sweep
         self.body_shares = Shares(limits.bodies_bytes_max)  # of tenants other than the root secret
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500
@@ -79,14 +83,3 @@ class ServerState:
     @property
     def streams(self) -> Streams:
         return self._routes.streams
-
-    def reserve_body(self, size_bytes: int, limit_bytes: int) -> bool:
-        """Reserve memory for a request. Return False if the total would exceed `limit_bytes`."""
-        if self.bodies_bytes + size_bytes > limit_bytes:
-            return False
-        self.bodies_bytes += size_bytes
-        return True
-
-    def release_body(self, size_bytes: int) -> None:
-        self.bodies_bytes -= size_bytes
-        assert self.bodies_bytes >= 0, "a body was released twice"

@@ -23,13 +23,12 @@ class Upload:
     """One request, independent of the HTTP version. `release` must be called when it ends.
 
     The request times out `Limits.request_s` after `began_s`, which advances while an authenticated
-    body arrives.
+    body arrives. `declared_bytes` is its Content-Length, or 0 if it has none.
     """
 
     __slots__ = (
         "_anonymous_bytes",
         "_body",
-        "_declared_bytes",
         "_intake",
         "_is_open",
         "_is_verifying",
@@ -37,6 +36,7 @@ class Upload:
         "_state",
         "_tenant",
         "began_s",
+        "declared_bytes",
         "is_trusted",
         "request",
     )
@@ -49,27 +49,23 @@ class Upload:
         self._reserved_bytes = self._anonymous_bytes = 0
         self._is_open, self._is_verifying = True, False
         length = request.headers.get("content-length", "")
-        self._declared_bytes = int(length[:20]) if length.isdecimal() else 0
+        self.declared_bytes = int(length[:20]) if length.isdecimal() else 0
         authorization = request.headers.get("authorization")
-        request.caller, request.source = state.gate.recognize(authorization), intake.source
-        self.is_trusted = request.caller is not None or state.gate.is_familiar(authorization)
-        self._tenant = UNVERIFIED.path if request.caller is None else state.tenant(request.caller)
-        if self.is_trusted:
-            intake.authenticate(self._tenant)
-        else:
+        caller = request.caller = state.gate.recognize(authorization)
+        request.source = intake.source
+        self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
+        self._tenant = UNVERIFIED.path if caller is None else state.tenant(caller)
+        if not self.is_trusted:
             request.on_authenticated = partial(intake.authenticate, self._tenant)
-
-    @property
-    def is_too_large(self) -> bool:
-        """Whether the Content-Length exceeds the limit."""
-        return self._declared_bytes > self._state.limits.request_bytes_max
+        elif not intake.is_authenticated:
+            intake.authenticate(self._tenant)
 
     @property
     def must_verify(self) -> bool:
         """Whether the secret must be verified before more of the body is read."""
         if self.is_trusted or not self._is_open:
             return False
-        return max(self._declared_bytes, len(self._body)) > self._state.limits.small_request_bytes
+        return max(self.declared_bytes, len(self._body)) > self._state.limits.small_request_bytes
 
     def verify(self, done: Callable[[bool], None]) -> None:
         """Hold the connection and verify the secret. Unless the request ends first, call `done`.
@@ -98,7 +94,9 @@ class Upload:
     def reserve_headers(self) -> Response | None:
         """Count the headers against a memory budget. Return the rejection if they do not fit."""
         headers = self.request.headers
-        text_bytes = len(self.request.target) + sum(map(len, (*headers, *headers.values())))
+        text_bytes = (
+            len(self.request.target) + len("".join(headers)) + len("".join(headers.values()))
+        )
         return self._reserve(text_bytes + HEADER_OVERHEAD_BYTES * len(headers))
 
     def add(self, data: bytes) -> Response | None:
@@ -125,9 +123,10 @@ class Upload:
 
     def release(self) -> None:
         """Release the request's memory. Further calls do nothing."""
-        self._state.release_body(self._reserved_bytes)
+        state = self._state
+        state.bodies_bytes -= self._reserved_bytes
         if self._tenant:
-            self._state.body_shares.release(self._tenant, self._reserved_bytes)
+            state.body_shares.take(self._tenant, -self._reserved_bytes)
         self._reserved_bytes, self._body, self._is_open = 0, b"", False
         if self._anonymous_bytes:
             self._intake.request_bytes -= self._anonymous_bytes
@@ -139,23 +138,28 @@ class Upload:
             self._anonymous_bytes += size_bytes
             self._intake.request_bytes += size_bytes
             return None
-        limits = self._state.limits
-        limit_bytes = limits.bodies_bytes_max
-        if not self.is_trusted:
-            limit_bytes //= 2  # a proxy sends anonymous requests on authenticated connections
-        elif max(self._declared_bytes, len(self._body) + size_bytes) <= limits.small_request_bytes:
-            limit_bytes += limit_bytes // 4  # large uploads cannot take this part
-        tenant, shares = self._tenant, self._state.body_shares
-        is_exempt = not tenant or (
-            tenant == UNVERIFIED.path and limit_bytes > limits.bodies_bytes_max
-        )
-        if not is_exempt and not shares.allows(
-            tenant, size_bytes
-        ):  # small JWT requests always pass
-            return self._state.too_many
-        if not self._state.reserve_body(size_bytes, limit_bytes):
-            return self._state.too_many
+        state, tenant = self._state, self._tenant
+        total_bytes = state.bodies_bytes + size_bytes
+        # While a quarter of the budget is enough for everyone, no limit or share can be exceeded.
+        if 4 * total_bytes > state.limits.bodies_bytes_max and not self._fits(size_bytes):
+            return state.too_many
+        state.bodies_bytes = total_bytes
         if tenant:
-            shares.take(tenant, size_bytes)
+            state.body_shares.take(tenant, size_bytes)
         self._reserved_bytes += size_bytes
         return None
+
+    def _fits(self, size_bytes: int) -> bool:
+        state, tenant, limits = self._state, self._tenant, self._state.limits
+        limit_bytes = limits.bodies_bytes_max
+        is_small = (
+            max(self.declared_bytes, len(self._body) + size_bytes) <= limits.small_request_bytes
+        )
+        if not self.is_trusted:
+            limit_bytes //= 2  # a proxy sends anonymous requests on authenticated connections
+        elif is_small:
+            limit_bytes += limit_bytes // 4  # large uploads cannot take this part
+        is_small_jwt_request = tenant == UNVERIFIED.path and self.is_trusted and is_small
+        if tenant and not is_small_jwt_request and not state.body_shares.allows(tenant, size_bytes):
+            return False
+        return state.bodies_bytes + size_bytes <= limit_bytes

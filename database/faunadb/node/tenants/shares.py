@@ -6,9 +6,12 @@ others arrive. This is the dynamic threshold of shared switch buffers (Choudhury
 applied at each level of the tree of tenants.
 """
 
+from functools import lru_cache
+
 from faunadb.node.tenants.tenant import TenantPath, branches
 
 HELD_PER_FREE = 3
+_branches = lru_cache(4096)(branches)  # every request takes and releases several shares
 
 
 class Shares:
@@ -24,7 +27,7 @@ class Shares:
         free = self._capacity - self.used - amount
         if not path or path[:1] not in self._held:
             return free >= 0
-        for branch in branches(path):
+        for branch in _branches(path):
             held = self._held.get(branch)
             if held is None:
                 break  # a newcomer may use the room that its siblings had to leave
@@ -36,7 +39,7 @@ class Shares:
         self.used += amount
         if path:
             held = self._held
-            for branch in branches(path):
+            for branch in _branches(path):
                 if total := held.get(branch, 0) + amount:
                     held[branch] = total
                 else:
