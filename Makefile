@@ -6,7 +6,7 @@ BIN := $(VENV)/bin
 SEEDS ?= 40
 INPUTS ?= 100000
 SECONDS_EACH ?= 60
-NAME ?= versus_etcd
+NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
@@ -99,5 +99,5 @@ fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects,
 	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
 	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
 
-bench: dev tools ## run the benchmark NAME=versus_etcd of bench/, with the options in ARGS
+bench: dev tools ## run the benchmark NAME=compare of bench/, with the options in ARGS
 	@$(BIN)/python -m bench.$(NAME) $(ARGS)

@@ -5,17 +5,23 @@ text: text})` would write with one index on `n`. This is verified against the fi
 a query must have written. Index entries are inserted in unsorted order, so that the B-tree pages
 are as full as they would be after queries.
 
+`python bench/preload.py STATE COUNT` fills one state folder with documents of `distinct_text`.
+`bench.compare` runs it with the `faunadb` package of the checkout that it measures.
+
 Note: the documents are in neither the log nor the snapshots. Use such a cluster only for
 benchmarks.
 """
 
+import hashlib
 import os
 import shutil
 import signal
+import sys
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -26,12 +32,14 @@ from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.metadata import metadata_pair, read_metadata
 from faunadb.store.schema import SchemaCache
-from support.process.cluster import Cluster
+
+if TYPE_CHECKING:
+    from support.process.cluster import Cluster
 
 BATCH = 50_000  # documents per LMDB transaction
 
 
-def preload(members: Cluster, numbers: range, text: str) -> None:
+def preload(members: "Cluster", numbers: range, text: str) -> None:
     """Stop all members, add the documents with the given numbers, and restart the members."""
     for member in members.members:
         member.signal(signal.SIGTERM)
@@ -40,12 +48,17 @@ def preload(members: Cluster, numbers: range, text: str) -> None:
     # Use the state that is furthest behind, because every member's log can replay from there.
     first, *others = sorted(states, key=_applied)
     with _open_engine(first) as engine:
-        _write_documents(engine, numbers, text)
+        _write_documents(engine, numbers, lambda _: text)
     for other in others:
         shutil.copyfile(first / DATA_NAME, other / DATA_NAME)
     os.sync()
     for member in members.members:
         member.start()
+
+
+def distinct_text(number: int) -> str:
+    """Return 1 KiB of text that differs for each number and compresses to about half."""
+    return hashlib.shake_128(number.to_bytes(8)).hexdigest(512)
 
 
 def _open_engine(state: Path) -> "closing[LmdbEngine]":
@@ -57,7 +70,7 @@ def _applied(state: Path) -> int:
         return read_metadata(reader).applied[1]
 
 
-def _write_documents(engine: LmdbEngine, numbers: range, text: str) -> None:
+def _write_documents(engine: LmdbEngine, numbers: range, text: Callable[[int], str]) -> None:
     with engine.read() as reader:
         record = read_metadata(reader)
         (coll,) = SchemaCache().at(reader, ROOT, record.last_ts).collections.values()
@@ -78,7 +91,7 @@ def _write_documents(engine: LmdbEngine, numbers: range, text: str) -> None:
 
 
 def _batches(
-    coll: CollectionDefinition, numbers: range, text: str, suffix: bytes
+    coll: CollectionDefinition, numbers: range, text: Callable[[int], str], suffix: bytes
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield batches of documents, then of index entries. Each batch covers one key range."""
     (index,) = coll.indexes
@@ -87,10 +100,15 @@ def _batches(
         documents = []
         for n in numbers[offset : offset + BATCH]:
             key = keys.document_prefix(ROOT, coll.id, n) + suffix
-            documents.append((key, mvcc.encode_version({"n": n, "text": text}, None)))
+            documents.append((key, mvcc.encode_version({"n": n, "text": text(n)}, None)))
             head = keys.terms_prefix(ROOT, index.id, [n])
             entries_by_range[head[keys.HEAD_BYTES]].append(keys.entry_prefix(head, b"", n) + suffix)
         yield documents
     no_values = mvcc.encode_version([], None)
     for entry_keys in entries_by_range.values():
         yield [(key, no_values) for key in entry_keys]
+
+
+if __name__ == "__main__":
+    with _open_engine(Path(sys.argv[1])) as opened:
+        _write_documents(opened, range(2, int(sys.argv[2]) + 1), distinct_text)

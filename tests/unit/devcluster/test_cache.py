@@ -72,7 +72,6 @@ def test_source_build_has_the_same_kubernetes_version_as_the_prebuilt_programs()
 
     assert f"k8s.io/kubernetes v{version}\n" in modules
     assert f"k8s.io/kubectl v0{version[1:]}\n" in (PACKAGE / "kubectl" / "go.mod").read_text()
-    assert "go.etcd.io/etcd/server/v3 v3.6." in modules  # the benchmark compares with etcd 3.6
 
 
 def test_tool_is_built_once() -> None:

@@ -1,0 +1,1 @@
+"""The comparison with etcd and PostgreSQL. `__main__.py` describes how to run it."""

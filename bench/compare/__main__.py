@@ -1,0 +1,163 @@
+"""Comparison with etcd, PostgreSQL and an earlier version, on the queries of applications.
+
+    make bench ARGS="[--baseline DIRECTORY] [--minutes 11] [PART ...]"
+
+    basic         create and read by ID with 1, 64 and 512 clients, and latency at a fixed rate
+    large         CPU time of a bulk load, count(), a filtered scan, a page and an index build
+    replicas      the leader's CPU time for each read that a read replica serves
+    applications  YCSB A, B, C and E, and a shop checkout
+    catch-up      the rate at which a new member receives the data
+
+The result file is saved after each session, in which one system is measured. A part replaces its
+own earlier results and keeps those of other parts. A session that fails is recorded, and the next
+one starts. `bench.compare.report` turns the file into `docs/explanation/performance.md`, which
+describes the method.
+"""
+
+import argparse
+import os
+import signal
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from bench import calibrate
+from bench.compare import results
+from bench.compare.measure import WARM_UP_S
+from bench.compare.parts import PARTS, Session, Settings
+from bench.compare.programs import ETCD, LOADGEN, POSTGRES, install
+from bench.compare.systems import driver_requests, verify_checkout
+
+RUN_OVERHEAD_S = WARM_UP_S + 0.2  # connecting, and waiting for the last responses
+RUN_S_MIN = 0.5
+SHOWN = (
+    *("workload", "mode", "clients", "multiplexed", "rate", "per_second", "p99_ms", "cpu_us"),
+    *("mb_per_s", "disk_mb_per_s", "errors", "first_error"),
+)
+
+
+def parse_options(arguments: Sequence[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="bench.compare",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    add = parser.add_argument
+    add("parts", nargs="*", metavar="PART", help="parts to run, in this order (default: all)")
+    add("--baseline", type=Path, metavar="DIRECTORY", help="another checkout to measure as well")
+    add("--minutes", type=float, default=11, help="total time, which sets the length of each run")
+    add("--seconds", type=float, help="length of each run, instead of --minutes")
+    add("--rounds", type=int, default=Settings.rounds, help="repetitions of the part `basic`")
+    add("--documents", type=int, default=Settings.documents, help="size of each collection")
+    add("--large-documents", type=int, default=Settings.large_documents, help="at least 6400")
+    add("--catch-up-mib", type=int, default=Settings.catch_up_mib, help="data for a new member")
+    add("--output", type=Path, default=results.RESULTS, help="the result file")
+    add("--install", action="store_true", help="only install the tools and check the checkouts")
+    options = parser.parse_args(arguments)
+    if unknown := set(options.parts) - set(PARTS):
+        parser.error(f"unknown parts: {', '.join(unknown)}; choose from {', '.join(PARTS)}")
+    if options.baseline and not (options.baseline / "database" / "faunadb").is_dir():
+        parser.error(f"{options.baseline} is not a checkout of this repository")
+    return options
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the comparison. Return 1 if a session failed or a response was invalid."""
+    options = parse_options(arguments)
+    checkouts = {"faunadb": results.ROOT}
+    if options.baseline:
+        checkouts["baseline"] = options.baseline.resolve()
+    for recipe in (LOADGEN, ETCD, POSTGRES):
+        install(recipe)
+    for protocol in ("http1", "http2"):
+        driver_requests(protocol)
+    for checkout in checkouts.values():
+        verify_checkout(checkout)
+    if options.install:
+        return 0
+    settings = Settings(
+        checkouts, options.rounds, options.documents, options.large_documents, options.catch_up_mib
+    )
+    plan = {name: PARTS[name](settings) for name in options.parts or PARTS}
+    progress, problems = Progress(options.output), 0
+    for name in list(plan):
+        remaining_s = options.minutes * 60 - progress.elapsed_s
+        settings.seconds = options.seconds or run_seconds(plan, remaining_s)
+        problems += progress.run_part(name, plan.pop(name), settings)
+    progress.show(f"saved {options.output.name}; {problems} failed sessions or invalid runs")
+    return 1 if problems else 0
+
+
+def run_seconds(plan: Mapping[str, Sequence[Session]], available_s: float) -> float:
+    """Return the length of a run with which the remaining parts take the available time."""
+    sessions = [session for part in plan.values() for session in part]
+    runs = max(1, sum(session.runs for session in sessions))
+    for_runs_s = available_s - sum(session.fixed_s for session in sessions)
+    return round(max(RUN_S_MIN, for_runs_s / runs - RUN_OVERHEAD_S), 1)
+
+
+class Progress:
+    """Runs sessions, and prints and saves their measurements."""
+
+    def __init__(self, output: Path) -> None:
+        self._output, self._start_s = output, time.monotonic()
+
+    @property
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self._start_s
+
+    def show(self, text: str) -> None:
+        print("{:2}:{:02}".format(*divmod(int(self.elapsed_s), 60)), text, flush=True)
+
+    def run_part(self, name: str, sessions: Sequence[Session], settings: Settings) -> int:
+        """Run a part and return the number of failed sessions and runs with errors."""
+        versions = {system: results.commit_of(path) for system, path in settings.checkouts.items()}
+        part: dict[str, Any] = {
+            "date": results.now(),
+            "versions": versions | {recipe.name: recipe.version for recipe in (ETCD, POSTGRES)},
+            "machine": calibrate.measure(Path(tempfile.gettempdir())),
+            "seconds": settings.seconds,
+            "runs": [],
+            "failures": [],
+        }
+        for number, session in enumerate(sessions, 1):
+            self.show(f"== {name} {number}/{len(sessions)}: {session.system}, {settings.seconds} s")
+            os.sync()  # the previous system's writes must not slow this one
+            expected_s = session.fixed_s + session.runs * (settings.seconds + RUN_OVERHEAD_S)
+            try:
+                with time_limit(60 + 2 * expected_s):
+                    for row in session.measure():
+                        if "first_error" in row:
+                            row["first_error"] = results.without_paths(row["first_error"])
+                        part["runs"].append({"system": session.system, **row})
+                        self.show("  ".join(f"{key} {row[key]}" for key in SHOWN if row.get(key)))
+            except Exception as error:  # noqa: BLE001 - the other sessions are still useful
+                traceback.print_exc()
+                message = results.without_paths(f"{type(error).__name__}: {error}")[:300]
+                part["failures"].append({"system": session.system, "error": message})
+            results.save(self._output, "parts", name, part)
+        return len(part["failures"]) + sum(bool(row["errors"]) for row in part["runs"])
+
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    def expire(*_: object) -> None:
+        # Not TimeoutError: polling loops treat an OSError as a member that is not ready yet.
+        raise RuntimeError(f"the session took more than {seconds:.0f} s")
+
+    previous = signal.signal(signal.SIGALRM, expire)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, previous)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,230 @@
+"""The documents and operations of the comparison, in the language of each system.
+
+An operation is a template. The load generator replaces the placeholders below in each request, and
+checks each response against the operation's expectations.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+# The placeholders, in the order of the variables in `loadgen/workload.go`.
+(
+    KEY,  # the key of a loaded document, or an unused key
+    END,  # KEY + COUNT
+    COUNT,  # the length of a scan, uniform from 1 to 100
+    CATEGORY,
+    FIELD,  # 0 to 9
+    NONCE,  # a random number of ten digits
+    *PRODUCTS,  # three different keys
+    TOTAL,  # the sum of the products' prices
+) = range(1_987_654_320, 1_987_654_330)
+
+FIRST_KEY = 1_000_000  # all loaded keys have seven digits, so etcd sorts them numerically
+FIRST_NEW_KEY = 200_000_000
+CATEGORIES = 100
+PRICES = 1000
+PAGE = 64
+NAME = f"name-{KEY}"  # each document has one name, by which responses are validated
+Document = dict[str, Any]
+
+
+def item(key: int) -> Document:
+    """Return a document of five fields and about 256 bytes of JSON."""
+    return {
+        "key": key,
+        "name": f"name-{key}",
+        "category": CATEGORY if key == KEY else key % CATEGORIES,
+        "price": key % PRICES,
+        "description": f"about {key} ".ljust(175, "d"),
+    }
+
+
+def record(key: int, version: int = 0) -> Document:
+    """Return a YCSB record, which has ten fields of 100 bytes."""
+    fields = {f"field{number}": _field(version) for number in range(10)}
+    return {"key": key, "name": f"name-{key}", **fields}
+
+
+def _field(version: int) -> str:
+    return f"{version:010}".ljust(100, "f")
+
+
+def product(key: int) -> Document:
+    return {"key": key, "name": f"name-{key}", "price": key % PRICES, "stock": 1_000_000}
+
+
+def customer(key: int) -> Document:
+    return {"key": key, "name": f"name-{key}", "balance": 1_000_000_000}
+
+
+@dataclass(frozen=True)
+class Operation:
+    """One request for each system, and what a valid response contains."""
+
+    fql: tuple[Any, ...]  # alternating text and values, as in a driver's template
+    sql: tuple[Any, ...]  # the statement and its parameters
+    etcd: tuple[Any, ...] = ()  # the method and its arguments; empty if etcd has no equivalent
+    new_key: bool = False
+    expect: tuple[str, ...] = (NAME,)
+    documents: int = 1
+    number: int | None = None  # the result of a count, or else the number after `label`
+    label: str = ""
+
+
+CREATE = Operation(
+    ("Item.create(", item(KEY), ")"),
+    ("insert into item (doc) values ($1) returning id, doc", item(KEY)),
+    ("Put", f"Item/{KEY}", item(KEY)),
+    new_key=True,
+)
+READ = Operation(
+    ("Item.byId(", str(KEY), ")"),
+    ("select id, doc from item where id = $1", KEY),
+    ("Range", f"Item/{KEY}"),
+)
+YCSB_READ = Operation(
+    ("Record.byId(", str(KEY), ")"),
+    ("select id, doc from record where id = $1", KEY),
+    ("Range", f"Record/{KEY}"),
+)
+_CHANGE = {f"field{FIELD}": _field(NONCE)}
+YCSB_UPDATE = Operation(
+    ("Record.byId(", str(KEY), ")!.update(", _CHANGE, ")"),
+    ("update record set doc = doc || $2 where id = $1 returning id, doc", KEY, _CHANGE),
+    ("Put", f"Record/{KEY}", record(KEY, NONCE)),
+    expect=(NAME, str(NONCE)),
+)
+YCSB_INSERT = Operation(
+    ("Record.create(", {"id": str(KEY), **record(KEY)}, ")"),
+    ("insert into record values ($1, $2) returning id, doc", KEY, record(KEY)),
+    ("Put", f"Record/{KEY}", record(KEY)),
+    new_key=True,
+)
+YCSB_SCAN = Operation(
+    ("Record.inOrder({from: ", KEY, "}).take(", COUNT, ").toArray()"),
+    (
+        "select id, doc from record where id >= $1 and id < $2 order by id",
+        KEY,
+        END,
+    ),
+    ("Range", f"Record/{KEY}", f"Record/{END}"),
+    documents=COUNT,
+)
+CHECKOUT = Operation(
+    (
+        "let customer = Customer.byId(",
+        str(KEY),
+        ")!\nlet lines = ",
+        [str(key) for key in PRODUCTS],
+        """.map(id => {
+          let product = Product.byId(id)!
+          if (product.stock < 1) abort("out of stock")
+          product.update({stock: product.stock - 1})
+          {product: product, price: product.price}
+        })
+        let total = lines.fold(0, (sum, line) => sum + line.price)
+        if (customer.balance < total) abort("insufficient balance")
+        customer.update({balance: customer.balance - total})
+        Purchase.create({customer: customer, name: customer.name, lines: lines, total: total})""",
+    ),
+    ("select * from checkout($1, $2)", KEY, "{" + ",".join(map(str, PRODUCTS)) + "}"),
+    number=TOTAL,
+    label='"total"',
+)
+INDEX_PAGE = Operation(
+    ("Item.byCategory(", CATEGORY, f").pageSize({PAGE})"),
+    (
+        f"select id, doc from item where (doc->'category')::int = $1 order by id limit {PAGE}",
+        CATEGORY,
+    ),
+    expect=(),
+    documents=PAGE,
+)
+
+FQL_SCHEMA = (
+    'Collection.create({name: "Item", indexes: {byCategory: {terms: [{field: ".category"}]}}})',
+    'Collection.create({name: "WarmUp", indexes: {byCategory: {terms: [{field: ".category"}]}}})',
+    'Collection.create({name: "Record", indexes: {inOrder: {values: [{field: ".key"}]}}})',
+    'Collection.create({name: "Product"})',
+    'Collection.create({name: "Customer"})',
+    'Collection.create({name: "Purchase", indexes: {byCustomer: {terms: [{field: ".customer"}]}}})',
+)
+FQL_NEW_INDEX = 'Item.definition.update({indexes: {byPrice: {terms: [{field: ".price"}]}}})'
+SQL_NEW_INDEX = "create index on item (((doc->'price')::int), id);"
+SQL_SCHEMA = """
+create table item (
+    id bigint generated by default as identity (start 100000000) primary key, doc jsonb not null);
+create table warmup (like item including all);
+create table record (like item including all);
+create table product (like item including all);
+create table customer (like item including all);
+create table purchase (like item including all);
+create index on item (((doc->'category')::int), id);
+create index on warmup (((doc->'category')::int), id);
+create index on purchase (((doc->'customer')::bigint), id);
+
+create function checkout(customer_id bigint, product_ids bigint[]) returns setof purchase as $$
+declare
+    product_id bigint;
+    found_doc jsonb;
+    lines jsonb := '[]';
+    total int := 0;
+begin
+    -- Row locks in the order of the IDs cannot deadlock.
+    for product_id in select unnest(product_ids) order by 1 loop
+        update product set doc = jsonb_set(doc, '{stock}', to_jsonb((doc->'stock')::int - 1))
+            where id = product_id returning doc into strict found_doc;
+        if (found_doc->'stock')::int < 0 then raise 'out of stock'; end if;
+        lines := lines || jsonb_build_object('product', product_id, 'price', found_doc->'price');
+        total := total + (found_doc->'price')::int;
+    end loop;
+    update customer set doc = jsonb_set(doc, '{balance}', to_jsonb((doc->'balance')::int - total))
+        where id = customer_id returning doc into strict found_doc;
+    if (found_doc->'balance')::int < 0 then raise 'insufficient balance'; end if;
+    return query insert into purchase (doc) values (jsonb_build_object(
+        'customer', customer_id, 'name', found_doc->'name', 'lines', lines, 'total', total))
+        returning *;
+end $$ language plpgsql;
+"""
+DOCUMENTS = {"Item": item, "Record": record, "Product": product, "Customer": customer}
+
+
+@dataclass(frozen=True)
+class Workload:
+    """Operations with their shares, and the collections that must be loaded for them."""
+
+    operations: tuple[tuple[float, Operation], ...]
+    collections: tuple[str, ...] = ("Item",)
+    zipfian: bool = False
+
+    @property
+    def runs_on_etcd(self) -> bool:
+        return all(operation.etcd for _, operation in self.operations)
+
+
+def workloads(documents: int) -> Mapping[str, Workload]:
+    """Return the workloads by name, for collections with this number of documents."""
+
+    def ycsb(*operations: tuple[float, Operation]) -> Workload:
+        return Workload(operations, ("Record",), zipfian=True)
+
+    def counting(fql: str, condition: str, number: int) -> Workload:
+        sql = f"select count(*) from item {condition}"
+        return Workload(((1, Operation((fql,), (sql,), expect=(), documents=0, number=number)),))
+
+    expensive = sum(key % PRICES >= 100 for key in range(FIRST_KEY, FIRST_KEY + documents))
+    return {
+        "create": Workload(((1, CREATE),)),
+        "read": Workload(((1, READ),)),
+        "ycsb-a": ycsb((0.5, YCSB_READ), (0.5, YCSB_UPDATE)),
+        "ycsb-b": ycsb((0.95, YCSB_READ), (0.05, YCSB_UPDATE)),
+        "ycsb-c": ycsb((1, YCSB_READ)),
+        "ycsb-e": ycsb((0.95, YCSB_SCAN), (0.05, YCSB_INSERT)),
+        "checkout": Workload(((1, CHECKOUT),), ("Product", "Customer")),
+        "count": counting("Item.all().count()", "", documents),
+        "filtered-scan": counting(
+            "Item.where(.price >= 100).count()", "where (doc->'price')::int >= 100", expensive
+        ),
+        "index-page": Workload(((1, INDEX_PAGE),)),
+    }
