@@ -91,6 +91,7 @@ class Meter:
     def once(self, name: str, action: Callable[[], None]) -> Row:
         """Measure an action on the entire collection. Each document counts as one operation."""
         row: Row = {"workload": name, "operations": self.documents, "errors": 0}
+        time.sleep(DEFERRED_WORK_S)  # a process that ends has its CPU time rounded to 10 ms
         with self._cpu_per_operation(row):
             start_s = time.monotonic()
             action()

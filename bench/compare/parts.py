@@ -20,6 +20,7 @@ from bench.compare import systems, workloads
 from bench.compare.measure import Meter, Observer, Row, cpu_s
 from bench.compare.systems import Fauna, System, add_learner, members_of
 
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.net.tls import client_context
 from support.process.cluster import DIE_WITH_PARENT, MemberProcess, wait_until
 
@@ -205,11 +206,13 @@ def catch_up(settings: Settings) -> list[Session]:
 def new_member(settings: Settings, name: str) -> Iterator[Row]:
     """Add a learner to one voter that has a current snapshot of 1 KiB documents."""
     checkout, count = settings.checkouts[name], settings.catch_up_mib * 1024
+    session_start_s = time.monotonic()
     with members_of(checkout, 1, spares=1) as (members, spares):
         leader, (learner,) = members.leader(), spares.members
         _preload(leader, checkout, count)
-        members.leader()
+        _displace_log(members.leader())
         start_s = time.monotonic()
+        load_s = start_s - session_start_s
         snapshot_bytes = _take_snapshot(leader)
         snapshot_s = time.monotonic() - start_s
         os.sync()
@@ -226,6 +229,7 @@ def new_member(settings: Settings, name: str) -> Iterator[Row]:
             "workload": "catch-up",
             "errors": 0,
             "mib": settings.catch_up_mib,
+            "load_s": round(load_s, 2),
             "snapshot_mb": round(snapshot_bytes / MB, 1),
             "snapshot_s": round(snapshot_s, 2),
             "seconds": round(seconds, 2),
@@ -246,6 +250,14 @@ def _preload(member: MemberProcess, checkout: Path, count: int) -> None:
     command = [*DIE_WITH_PARENT, sys.executable, "-P", preload.__file__, str(state), str(count)]
     subprocess.run(command, env=os.environ | systems.environment_of(checkout), check=True)
     member.start()
+
+
+def _displace_log(leader: MemberProcess) -> None:
+    """Push the first entries out of the leader's memory, so that a new member gets a snapshot."""
+    for _ in range(LOG_MEMORY_BYTES // MB + 4):
+        arguments = {"text": os.urandom(MB // 2).hex()}
+        body = {"query": "Bench.create({n: 0, text: text}).id", "arguments": arguments}
+        assert leader.post(json.dumps(body).encode()).data
 
 
 def _take_snapshot(member: MemberProcess) -> int:

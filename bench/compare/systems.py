@@ -267,6 +267,8 @@ POSTGRES_SETTINGS = """
 unix_socket_directories = ''
 shared_buffers = 256MB
 max_connections = 200
+max_parallel_maintenance_workers = 0  # parallel plans would need more CPU time
+max_parallel_workers_per_gather = 0
 log_min_messages = panic
 """
 
