@@ -47,6 +47,7 @@ class Sampler:
                     command = [*DIE_WITH_PARENT, str(install(PY_SPY)), "record", *options]
                     command += [f"--pid={pid}", f"--output={folder}/{pid}"]
                     spy = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+                    stack.callback(spy.communicate)
                     stack.callback(spy.send_signal, signal.SIGINT)
                     assert spy.stdout is not None
                     assert spy.stdout.readline(), "py-spy could not attach to a member"
@@ -109,6 +110,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     for each in found:
         run(settings, each[1], int(each[2] or 64), multiplexed=bool(each[3]))
         total = sampler.layers.total()
+        assert total, f"py-spy took no samples of {each[0]}; use a longer run or more documents"
         layers = sampler.layers.most_common(LAYERS_SHOWN)
         functions = sampler.functions.most_common(FUNCTIONS_SHOWN)
         profile = {

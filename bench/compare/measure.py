@@ -19,6 +19,7 @@ from support.process.cluster import DIE_WITH_PARENT
 Row = dict[str, Any]  # one measurement in the result file
 Observer = Callable[[Sequence[int]], AbstractContextManager[object]]
 WARM_UP_S = 0.3
+IDLE_SHARE_MAX = 0.15  # of one core, for all servers together
 NEW_KEYS_PER_RUN = 10_000_000
 DEFERRED_WORK_S = 0.3  # a server may store and sync a write after it has responded
 
@@ -57,7 +58,16 @@ class Meter:
         keys = range(workloads.FIRST_KEY, workloads.FIRST_KEY + self.documents)
         for name in collections:
             self.system.load(name, [workloads.DOCUMENTS[name](key) for key in keys])
+        self.settle()
+
+    def settle(self) -> None:
+        """Wait a few seconds at most for the background work that follows a start or a load."""
         self.system.settle()
+        for _ in range(10):
+            before_s = sum(map(cpu_s, self.system.pids))
+            time.sleep(DEFERRED_WORK_S)
+            if sum(map(cpu_s, self.system.pids)) - before_s < IDLE_SHARE_MAX * DEFERRED_WORK_S:
+                return
 
     def run(self, name: str, clients: int, *, multiplexed: bool = False, rate: float = 0) -> Row:
         """Run a workload, in a closed loop or at `rate` requests per second."""
@@ -91,7 +101,7 @@ class Meter:
     def once(self, name: str, action: Callable[[], None]) -> Row:
         """Measure an action on the entire collection. Each document counts as one operation."""
         row: Row = {"workload": name, "operations": self.documents, "errors": 0}
-        time.sleep(DEFERRED_WORK_S)  # a process that ends has its CPU time rounded to 10 ms
+        self.settle()  # also because a process that ends has its CPU time rounded to 10 ms
         with self._cpu_per_operation(row):
             start_s = time.monotonic()
             action()

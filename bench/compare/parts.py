@@ -141,7 +141,7 @@ def large_operations(settings: Settings, name: str, only: str = "") -> Iterator[
         meter = settings.meter(system, count)
         system.load("WarmUp", items[:2000], ids=False)  # starts the worker processes
         loaded = meter.once("bulk-load", partial(system.load, "Item", items, ids=False))
-        system.settle()
+        meter.settle()
         for workload in [only] if only else ["bulk-load", *QUERIES, "index-build"]:
             if workload == "bulk-load":
                 yield loaded
@@ -167,13 +167,13 @@ def _replicas(settings: Settings, name: str) -> Iterator[Row]:
         system, (learner,) = Fauna(members), spares.members
         meter = settings.meter(system, min(1000, settings.documents))
         meter.load("Item")
-        time.sleep(1)
         before_s = cpu_s(system.leader.pid)
         time.sleep(settings.seconds)
         idle_share = (cpu_s(system.leader.pid) - before_s) / settings.seconds
         add_learner(members, learner)
         _wait_until_applied(learner, system.leader.status()["commit"])
         system.targets, system.pids = [learner], [system.leader.pid, learner.pid]
+        meter.settle()
         for mode in ("linearizable", "stale") if name == "faunadb" else ("linearizable",):
             if mode == "stale":
                 probe = learner.query("1", headers={STALENESS: "invalid"})

@@ -297,7 +297,7 @@ class Postgres(System):
             self.sql(f"insert into {collection} {columns} from {source};")
 
     def settle(self) -> None:
-        self.sql("vacuum analyze item, record, product, customer;")
+        self.sql("vacuum analyze item, warmup, record, product, customer;")
 
     def build_index(self) -> None:
         self.sql(workloads.SQL_NEW_INDEX)
