@@ -20,10 +20,13 @@ Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for
 the inner sets of `flatMap`.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from itertools import islice
+from operator import ge, itemgetter, le
 from typing import Any
 
+from faunadb.errors import QueryError
 from faunadb.fql.executor.scans import (
     INDEX_ROW_STEPS,
     CollectionScan,
@@ -43,6 +46,7 @@ from faunadb.fql.runtime.view import DocumentRows, IndexRows
 from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
+SORT_BATCH = 256  # The elements that a sort reads before it discards those that it does not need.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -352,7 +356,7 @@ class TakeSet(SetValue):
         taken, inner = (0, None) if after is None else after
         if taken >= self.limit:
             return
-        for item, position in self.source.elements(rt, inner):
+        for item, position in head(self.source, self.limit - taken, inner).elements(rt, inner):
             taken += 1
             yield item, [taken, position]
             if taken >= self.limit:
@@ -422,17 +426,27 @@ class DistinctSet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class OrderSet(SetValue):
-    """A set that is sorted when it is read. Each ordering is (key function or None, descending)."""
+    """A set that is sorted when it is read. Each ordering is (key function or None, descending).
+
+    The source can have any size, because only the elements that sort first are kept. That is
+    `needed` of them if the reader has announced that it stops there (see `head`). Otherwise it is
+    16,000, and reading more raises `value_too_large`.
+    """
 
     tag = "order"
     source: SetValue
     orderings: tuple[tuple[Any, bool], ...]
     at: int | None
     size: int
+    needed: int | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        items = ordered(rt, read_all(rt, self.source), self.orderings, self.at)
+        source = (item for item, _ in self.source.elements(rt, None))
+        keep = ELEMENTS_MAX + 1 if self.needed is None else min(self.needed, ELEMENTS_MAX + 1)
+        items = ordered(rt, source, self.orderings, self.at, keep)
         for offset in range(after or 0, len(items)):
+            if offset == ELEMENTS_MAX:
+                raise _too_many_elements()
             yield items[offset], offset + 1
 
     def reverse(self) -> SetValue:
@@ -451,14 +465,35 @@ SETS: dict[str, type[SetValue]] = {
 # ---------------------------------------------------------------- reading
 
 
-def read_all(rt: Runtime, source: SetValue, limit: int = ELEMENTS_MAX) -> list[Any]:
-    """Return all elements. Raises `value_too_large` if there are more than `limit`."""
+def head(source: SetValue, count: int, after: Any = None) -> SetValue:
+    """Return a set for reading at most `count` elements of `source` after the position `after`.
+
+    A sorted set then keeps only those in memory. The result may end early, so do not store it.
+    """
+    if isinstance(source, OrderSet):
+        needed = (after or 0) + count
+        return replace(source, needed=min(needed, source.needed or needed))
+    if isinstance(source, MapSet):
+        inner = head(source.source, count, after)
+    elif isinstance(source, DropSet):
+        inner = head(source.source, count + (max(0, source.amount) if after is None else 0), after)
+    else:
+        return source
+    return source if inner is source.source else replace(source, source=inner)
+
+
+def read_all(rt: Runtime, source: SetValue) -> list[Any]:
+    """Return all elements. Raises `value_too_large` if there are more than 16,000."""
     items = []
     for item, _ in source.elements(rt, None):
         items.append(item)
-        if len(items) > limit:
-            raise too_large(f"exceeded maximum number of elements (limit={limit})")
+        if len(items) > ELEMENTS_MAX:
+            raise _too_many_elements()
     return items
+
+
+def _too_many_elements() -> QueryError:
+    return too_large(f"exceeded maximum number of elements (limit={ELEMENTS_MAX})")
 
 
 def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:
@@ -484,7 +519,7 @@ def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
         return paginate(rt, source, size, after)
     items: list[Any] = []
     next_after = None
-    for item, position in source.elements(rt, after):
+    for item, position in head(source, size + 1, after).elements(rt, after):
         if len(items) == size:
             return items, next_after
         items.append(item)
@@ -525,7 +560,9 @@ def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
 
 def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
     taken, inner = (0, None) if after is None else after
-    items, next_after = page(rt, source.source, min(size, source.limit - taken), inner)
+    left = source.limit - taken
+    # Within the limit, a sorted source need not find the element that shows whether more follow.
+    items, next_after = page(rt, head(source.source, left, inner), min(size, left), inner)
     taken += len(items)
     return items, None if next_after is None or taken >= source.limit else [taken, next_after]
 
@@ -581,6 +618,8 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
     if isinstance(source, OrderSet | DistinctSet | ReverseSet):
         items = [item for item, _ in source.elements(rt, None)]
         return ArraySet(items, source.size)
+    if isinstance(source, TakeSet):
+        source = replace(source, source=head(source.source, source.limit))
     parts = {
         name: freeze_order(rt, getattr(source, name))
         for name in ("source", "first", "second")
@@ -599,19 +638,42 @@ def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
 
 
 def ordered(
-    rt: Runtime, items: list[Any], orderings: tuple[tuple[Any, bool], ...], at: int | None
+    rt: Runtime,
+    items: Iterable[Any],
+    orderings: tuple[tuple[Any, bool], ...],
+    at: int | None,
+    keep: int | None = None,
 ) -> list[Any]:
-    """Return the items in stable sorted order. Without orderings, sort by the values themselves."""
-    rt.charge(len(items) * 8 * (len(orderings) or 1))
-    items = list(items)
-    for function, descending in reversed(orderings or ((None, False),)):
+    """Return the items in stable sorted order, or only the first `keep` of them.
+
+    Without orderings, sort by the values themselves. With `keep`, which must be positive, memory
+    does not grow with the number of items.
+    """
+    orderings = (orderings or ((None, False),))[::-1]  # The most significant one is applied last.
+    rows: list[tuple[Any, ...]] = []  # The sort keys of an item, followed by the item.
+
+    def sort_and_trim() -> None:
+        for column, (_, descending) in enumerate(orderings):
+            rows.sort(key=itemgetter(column), reverse=descending)
+        del rows[keep or len(rows) :]
+
+    remaining, worst = iter(items), None
+    while batch := list(islice(remaining, SORT_BATCH)):
+        rt.charge(len(batch) * 8 * len(orderings))
         keys = [
-            sort_key(rt, item if function is None else call_set_callback(rt, function, (item,), at))
-            for item in items
+            [sort_key(rt, x if f is None else call_set_callback(rt, f, (x,), at)) for x in batch]
+            for f, _ in orderings
         ]
-        order = sorted(range(len(items)), key=keys.__getitem__, reverse=descending)
-        items = [items[index] for index in order]
-    return items
+        found: Iterable[tuple[Any, ...]] = zip(*keys, batch, strict=True)
+        if worst is not None:  # An item that sorts after the last one kept is never needed.
+            is_candidate = le if orderings[-1][1] else ge
+            found = [row for row in found if is_candidate(worst, row[-2])]
+        rows += found
+        if keep is not None and len(rows) > keep + keep // 2:
+            sort_and_trim()
+            worst = rows[-1][-2]
+    sort_and_trim()
+    return [row[-1] for row in rows]
 
 
 def distinct(rt: Runtime, items: list[Any]) -> list[Any]:

@@ -30,6 +30,7 @@ from faunadb.fql.executor.sets import (
     TakeSet,
     WhereSet,
     freeze_order_at,
+    head,
     iterate,
     page,
     read_all,
@@ -181,9 +182,10 @@ def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
 
 @method("Set#", "order", "(ordering: ...Any) => Set<A>")
 def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
-    """Sort a set of at most 16,000 elements by the given accessors, or by value without any.
+    """Sort the set by the given accessors, or by value without any.
 
-    Wrap an accessor in `desc()` for descending order. Use an index to order a larger set.
+    Wrap an accessor in `desc()` for descending order. The set can have any size, but only the first
+    16,000 elements of the result can be read. Use an index to read more.
     """
     return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 
@@ -221,19 +223,19 @@ def to_string(rt: Runtime, this: SetValue) -> str:
 @method("Set#", "first", "() => A | Null", effect=READ)
 def first(rt: Runtime, this: SetValue) -> Any:
     """Return the first element, or null if the set is empty."""
-    return next(iterate(rt, this), None)
+    return next(iterate(rt, head(this, 1)), None)
 
 
 @method("Set#", "last", "() => A | Null", effect=READ)
 def last(rt: Runtime, this: SetValue) -> Any:
     """Return the last element, or null if the set is empty."""
-    return next(iterate(rt, this.reverse()), None)
+    return next(iterate(rt, head(this.reverse(), 1)), None)
 
 
 @method("Set#", "isEmpty", "() => Boolean", effect=READ)
 def is_empty(rt: Runtime, this: SetValue) -> bool:
     """Return whether the set has no elements."""
-    return next(this.elements(rt, None), None) is None
+    return next(head(this, 1).elements(rt, None), None) is None
 
 
 @method("Set#", "nonEmpty", "() => Boolean", effect=READ)

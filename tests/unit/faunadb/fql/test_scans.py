@@ -1,0 +1,370 @@
+"""Tests of the scans that avoid decoding, and of sorting in bounded memory.
+
+The differential tests run each query twice on one snapshot: as usual, and with every document
+decoded and authorized on its own, as for a role with a predicate.
+"""
+
+import json
+import random
+import re
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from faunadb.fql.executor import scans, sets
+from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.model.codec import QueryResponse
+from faunadb.model.times import format_time
+from faunadb.model.values import Time
+from faunadb.node.query.request import Caller, Query
+from faunadb.store import rows, transaction
+from faunadb.store.effects import Effects, conflicts
+from faunadb.store.keyspace import keys
+from support.fql.engine_store import SECOND_US, EngineStore
+from support.store import LEADER_TERM
+
+SCHEMA = """
+Collection.create({
+  name: "T", history_days: 5,
+  computed_fields: {twice: {body: "doc => [doc.n, doc.n]"}},
+  indexes: {
+    byKind: {terms: [{field: "kind"}], values: [{field: "n", order: "desc"}, {field: "x"}]},
+    byX: {terms: [{field: "x"}]},
+    byTag: {terms: [{field: "tags", mva: true}], values: [{field: "kind"}]},
+    sorted: {values: [{field: "x"}, {field: "tags", mva: true}, {field: "twice"}, {field: "o.a"}]},
+  }
+})
+"""
+ROLES = {
+    "current": "read: true, write: true",
+    "history": "read: true, history_read: true, write: true",
+    "some": 'read: "doc => doc.kind != 1", history_read: true',
+    "somePast": 'read: true, history_read: "doc => doc.kind != 1"',
+    "onlyPast": "history_read: true",
+    "none": "create: true",
+}
+FUNCTIONS = {
+    "docs": "() => T.all().toArray().concat(T.byKind(1).toArray())",
+    "pass": "x => x",
+    "readN": "doc => doc?.n",
+    "total": "() => T.all().count() + T.byKind(1).where(.n != 0).count()",
+    "each": "f => T.byKind(1).map(f).toArray().concat(T.all().map(f).toArray())",
+}
+CALLERS = ["admin", "server", "server-readonly", *(f"@role/{name}" for name in ROLES)]
+VALUES = [
+    "null", "0", "1", "1.0", "-0.0", "5000000000", '"a"', '"é"', "true", '"1".parseLong()',
+    "[1, [2]]", "{b: 1, a: 2}", "{a: 2, b: 1}", "T.byId(2)", "[T.byId(3)]", 'Date("2020-01-02")',
+    "TransactionTime()", "{at: TransactionTime()}", f'"{"long" * 150}a"', f'"{"long" * 150}b"',
+]  # fmt: skip
+FIELDS = ["n", "kind", "x", "o", "tags", "twice", "moved", "absent", "id", "ts", "ttl", "data"]
+IDS = 14
+
+
+def random_fields(rng: random.Random) -> str:
+    fields = {
+        "n": rng.randrange(4),
+        "kind": rng.randrange(3),
+        "x": rng.choice(VALUES),
+        "o": f"{{a: {rng.choice(VALUES)}}}",
+        "tags": rng.sample(range(3), rng.randrange(3)),
+    }
+    chosen = [f"{name}: {value}" for name, value in fields.items() if rng.random() < 0.8]
+    if rng.random() < 0.25:
+        chosen.append(f'ttl: Time.now().add({rng.choice([2, 5, 900, 901])}, "seconds")')
+    return ", ".join(chosen)
+
+
+def random_write(rng: random.Random) -> str:
+    doc, fields = f"T.byId({(number := rng.randrange(1, IDS))})", random_fields(rng)
+    change = rng.choice(["delete()", f"replace({{{fields}}})", "update({x: 1})", "update({n: 3})"])
+    return f"if ({doc}.exists()) {doc}!.{change} else T.create({{id: {number}, {fields}}})\n"
+
+
+def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
+    """Return a database with history and possibly a migration, and some of its past times."""
+    store, times = EngineStore(), []
+    store.data(SCHEMA)
+    for name, body in FUNCTIONS.items():
+        role = rng.choice(["server", "server-readonly"]) if name == "docs" else "server"
+        store.data("Function.create({name: n, body: b, role: r})", n=name, b=body, r=role)
+    calls = "".join(f'{{resource: "{name}", actions: {{call: true}}}}, ' for name in FUNCTIONS)
+    for name, actions in ROLES.items():
+        privileges = f'[{calls}{{resource: "T", actions: {{{actions}}}}}]'
+        store.data(f'Role.create({{name: "{name}", privileges: {privileges}}})')
+    for step in range(8):
+        store.data("".join(random_write(rng) for _ in range(6)) + "null")
+        times.append(f'Time("{format_time(Time.from_micros(store.now_us))}")')
+        if step == 4 and rng.random() < 0.5:
+            store.data("""T.definition.update({
+                fields: {moved: {signature: "Any"}, rest: {signature: "{ *: Any }?"}},
+                wildcard: "Any",
+                migrations: [
+                  {add: {field: ".moved"}}, {add: {field: ".rest"}},
+                  {move_conflicts: {into: ".rest"}}, {backfill: {field: ".moved", value: "7"}},
+                ]})""")
+    return store, times
+
+
+def random_set(rng: random.Random) -> str:
+    field, other, value = rng.choice(FIELDS), rng.choice(FIELDS), rng.choice(VALUES)
+    source = rng.choice(
+        ["T.all()", "T.all()", "T.all({from: 3, to: 9})", "T.byKind(1)", "T.byKind(0, {from: 2})",
+         f"T.byX({value})", "T.byX(1)", "T.byTag(1)", "T.sorted()", "docs().toSet()"]
+    )  # fmt: skip
+    stages = [
+        ".reverse()", f".where(.{field} != {value})", f".where(.{field} == .{other} || .n > 1)",
+        ".where(.n + 1 > 1)", ".take(3)", ".drop(1)", f".order(desc(.{field}), .{other})",
+        ".concat(T.byKind(2))", ".flatMap(d => T.byKind(d.kind).take(2))", ".map(pass)",
+    ]  # fmt: skip
+    return source + "".join(rng.sample(stages, rng.randrange(3)))
+
+
+def random_query(rng: random.Random, times: list[str]) -> str:
+    found, past = random_set(rng), rng.choice(times)
+    a, b, c = rng.sample(FIELDS[:3] * 2 + FIELDS, 3)
+    text = rng.choice(
+        [
+            found,
+            f"{found}.count()",
+            f"{found}.first()?.{a}",
+            f"{found}.first()! {{ {a}, {b} }}",
+            f"{found} {{ {a}, {b}, {c}, ref: .x?.n }}",
+            f"{found}.map(d => [d.{a}, d.{b}, d.{c}, d.kind, d.x, d.moved]).toArray()",
+            f"{found}.fold([], (all, d) => all.append(d.{a}))",
+            f"{found}.map(readN).toArray()",
+            f"{found}.map(d => [d.{a}, at ({past}) {{ d?.{a} }}, d.{a}]).toArray()",
+            f"let all = {found}.toArray()\n{random_write(rng)}all.map(d => d?.{a})",
+            f"let all = at ({past}) {{ {found}.toArray() }}\nall.map(d => d?.{a})",
+            f"let page = {found}.map(.{a}).paginate(2)\n[page.data, Set.paginate(page.after!).data]",
+            f"each(d => d?.{a})",
+            "total()",
+        ]
+    )
+    prefix = random_write(rng) if rng.random() < 0.2 else ""
+    return f"{prefix}at ({past}) {{\n{text}\n}}" if rng.random() < 0.25 else prefix + text
+
+
+def evaluate(
+    store: EngineStore, text: str, who: str = "admin", budget: Budget | None = None
+) -> tuple[QueryResponse, Effects]:
+    """Evaluate a query one second after the last request, without committing it."""
+    ts, world = store.now_us + SECOND_US, store.world
+    query = Query(json.dumps({"query": text}).encode(), "tagged", Caller(who))
+    with world.kv.read() as reader:
+        root = store.engine.view(
+            reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate
+        )
+        budget = budget or Budget(10**8, deep=True)
+        return store.engine.execute_with_effects(
+            query, root, budget, world.overlay.last, LEADER_TERM
+        )
+
+
+def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
+    """Compare both evaluations of a query, and return its HTTP status."""
+    fast, effects = evaluate(store, text, who)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sets, "is_unrestricted", lambda *_: False)
+        plain, expected = evaluate(store, text, who)
+    note = f"{who}: {text}"
+    assert (plain.http_status, plain.data, plain.summary) == (
+        fast.http_status, fast.data, fast.summary,
+    ), note  # fmt: skip
+    assert (expected.writes, expected.deferred) == (effects.writes, effects.deferred), note
+    assert expected.valid_before == effects.valid_before, note
+    assert expected.reads.ranges == effects.reads.ranges, note
+    assert expected.reads.points >= effects.reads.points, note
+    stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
+    if not who.startswith("@role") and re.search(r"T\.(by[KXT]|sorted)|docs|each|total", text):
+        # A covered read does not fetch the document, so it reads fewer bytes.
+        assert stats.pop("storage_bytes_read", 0) <= expected_stats.pop("storage_bytes_read", 0)
+    if not who.startswith("@role"):  # The steps for the bytes read are rounded at other points.
+        steps, expected_steps = stats.pop("compute_ops", 0), expected_stats.pop("compute_ops", 0)
+        assert steps == pytest.approx(expected_steps, abs=1, rel=0.15), note
+    assert expected_stats == stats, note
+    return fast.http_status
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(6), *(pytest.param(n, marks=pytest.mark.extended) for n in range(6, 100))]
+)
+def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    rng = random.Random(seed)
+    monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", rng.choice([0, 0, 2]))
+    monkeypatch.setattr(scans, "SELECTED_FIELDS_MAX", rng.choice([2, 8]))
+    monkeypatch.setattr(rows, "BLOCK_ROWS", 3)
+    store, times = random_store(rng)
+
+    statuses = Counter(
+        assert_same_as_plain(store, random_query(rng, times), rng.choice(CALLERS))
+        for _ in range(150)
+    )
+
+    assert statuses[200] > 50
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_covered_read_conflicts_with_every_write_that_changes_its_result(seed: int) -> None:
+    rng = random.Random(seed)
+    store, _ = random_store(rng)
+    store.now_us += 10 * SECOND_US  # No document expires during the test.
+    text, changes = "T.byKind(1).map(d => [d.id, d.kind, d.n, d.x]).take(3).toArray()", 0
+    for _ in range(60):
+        before, effects = evaluate(store, text)
+        known = set(store.world.kv.pairs)
+        store.data(
+            random_write(rng).replace(".add(2,", ".add(900,").replace(".add(5,", ".add(900,")
+        )
+        written = [key[: -keys.SUFFIX_BYTES] for key in store.world.kv.pairs if key not in known]
+
+        assert not any(point.startswith(keys.DOCUMENTS) for point in effects.reads.points)
+        if evaluate(store, text)[0].data != before.data:
+            changes += 1
+            assert conflicts(effects.reads, written)
+
+    assert changes
+
+
+# ---------------------------------------------------------------- work
+
+
+@pytest.fixture(scope="module")
+def large() -> EngineStore:
+    store = EngineStore()
+    store.data(SCHEMA.replace("sorted: {", "sorted: {terms: [{field: 'unset'}], "))
+    store.data("Set.sequence(0, 1100).forEach(n => T.create({n: n, kind: 1, x: 2, other: n % 7}))")
+    return store
+
+
+@pytest.fixture
+def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The IDs of the user documents that are decoded in full."""
+    ids: list[int] = []
+    for module in (rows, transaction):
+
+        def decode(found: Any, coll: Any, inner: Any = module.decode_document) -> Any:
+            document = inner(found, coll)
+            ids.extend([document.id] if coll is not None else [])
+            return document
+
+        monkeypatch.setattr(module, "decode_document", decode)
+    return ids
+
+
+@pytest.mark.parametrize(
+    ("text", "count"),
+    [
+        ("T.all().count()", 0),
+        ("T.all().map(.id).toArray()", 0),
+        ("T.where(.n > 5 && .other == 1).count()", scans.WHOLE_DOCUMENTS_MAX),
+        ("T.all().fold(0, (sum, doc) => sum + doc.n)", scans.WHOLE_DOCUMENTS_MAX),
+        ("T.all().order(desc(.other)).take(3)", scans.WHOLE_DOCUMENTS_MAX + 3),
+        ("T.byKind(1).count()", 0),
+        ("T.byKind(1).where(.x == 2).pageSize(64) { id, kind, n }", 0),
+        ("T.byKind(1).first()!.n", 0),
+        ("T.byKind(1).pageSize(64) { n, other }", 64),
+    ],
+)
+def test_documents_are_decoded_only_if_needed(
+    large: EngineStore, decoded: list[int], text: str, count: int
+) -> None:
+    assert 200 == evaluate(large, text, "server")[0].http_status
+    assert len(decoded) <= count
+
+
+@pytest.mark.parametrize("source", ["T.all()", "T.byKind(1)", "T.byKind(1) { other }"])
+def test_large_page_leaves_event_loop_before_decoding(
+    large: EngineStore, decoded: list[int], source: str
+) -> None:
+    text = f"({source}).paginate(1000)"
+
+    with pytest.raises(OverBudget):
+        evaluate(large, text, budget=Budget())
+
+    assert not decoded
+    assert 200 == evaluate(large, text)[0].http_status
+    assert 1000 == len(decoded)
+
+
+@pytest.mark.parametrize(
+    "text", ["T.all().count()", "T.byKind(1).count()", "T.where(.n > 9).count()"]
+)
+def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, text: str) -> None:
+    budget = Budget(10**8)
+
+    evaluate(large, text, budget=budget)
+
+    assert 20 <= budget.spent / 1100 <= 30
+
+
+# ---------------------------------------------------------------- sorting
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    rng, store = random.Random(seed), EngineStore()
+    monkeypatch.setattr(sets, "SORT_BATCH", rng.choice([1, 3, 8]))
+    for _ in range(15):
+        items = [[rng.randrange(4), rng.randrange(4), n] for n in range(rng.randrange(60))]
+        orderings = [(column, rng.random() < 0.5) for column in range(rng.randrange(1, 3))]
+        expected = sorted(items, key=lambda x: [-x[c] if desc else x[c] for c, desc in orderings])
+        arguments = ", ".join(f"{'desc' if desc else 'asc'}(x => x[{c}])" for c, desc in orderings)
+        skip, count = rng.randrange(5), rng.randrange(1, 12)
+
+        found = store.data(
+            f"""let sorted = items.toSet().order({arguments}).map(x => x)
+            let page = sorted.drop({skip}).take({count + 9}).paginate({count})
+            let next = if (page.after == null) [] else Set.paginate(page.after!).data
+            [sorted.first(), sorted.drop({skip}).take({count}).toArray(), page.data, next]""",
+            items=items,
+        )
+
+        rest = expected[skip:][: count + 9]
+        assert [
+            next(iter(expected), None),
+            rest[:count],
+            rest[:count],
+            rest[count : 2 * count],
+        ] == found
+
+
+@pytest.mark.parametrize(
+    "tail", [".take(5).toArray()", ".first()", ".last()", " { n }", ".drop(3).paginate(4)"]
+)
+def test_head_of_sorted_set_holds_few_documents(
+    large: EngineStore, tail: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    held = Counter[str]()
+
+    class Tracked:
+        def __del__(self) -> None:
+            held["now"] -= 1
+
+    def elements(*_: Any) -> Iterator[tuple[Any, int]]:
+        for n in range(2000):
+            held["now"] += 1
+            held["peak"] = max(held["peak"], held["now"])
+            yield {"n": -n, "doc": Tracked()}, n
+
+    monkeypatch.setattr(sets.AllSet, "elements", elements)
+    monkeypatch.setattr(sets, "ELEMENTS_MAX", 1000)
+
+    response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
+
+    assert 200 == response.http_status
+    assert sets.SORT_BATCH <= held["peak"] <= 3 * sets.SORT_BATCH
+
+
+def test_query_that_writes_can_page_through_head_of_large_sorted_set(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    store = EngineStore()
+    store.data(SCHEMA)
+    monkeypatch.setattr(sets, "ELEMENTS_MAX", 10)
+
+    page = store.data("T.create({})\nSet.sequence(0, 50).order(desc(x => x)).take(4).paginate(3)")
+
+    assert [49, 48, 47] == page["data"]
+    assert {"data": [46]} == store.data("Set.paginate(after)", after=page["after"])
