@@ -9,7 +9,51 @@ RANDOM = (
 
 AUDIT = "tests/unit/faunadb/node/test_audit.py"
 
+SCANS = "tests/unit/faunadb/fql/test_scans.py::test_scans_match_plain_evaluation"
+
 MUTATIONS = (
+    Mutation(
+        name="scan skips the read predicate",
+        file="fql/runtime/authorization.py",
+        old="    if not _collection_grant(rt, _read_action(rt, at), coll).always:\n",
+        new="    if _collection_grant(rt, _read_action(rt, at), coll).never:\n",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scan in a function reads history for a caller without history_read",
+        file="fql/runtime/authorization.py",
+        old="    if past is None or past.author is rt.context:\n",
+        new="    if True:\n",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scanned document keeps the privileges of the function that found it",
+        file="fql/executor/scans.py",
+        old="            rt.context is self._reader\n",
+        new="            True\n",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scanned document ignores a later write",
+        file="fql/executor/scans.py",
+        old="            and rt.epoch == self.epoch\n",
+        new="",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scanned document ignores the time of an enclosing at",
+        file="fql/executor/scans.py",
+        old="            and rt.at is self.at\n",
+        new="",
+        test=SCANS,
+    ),
+    Mutation(
+        name="scanned fields are not migrated",
+        file="store/rows.py",
+        old="            if not migrated_before_us or ",
+        new="            if True or ",
+        test=SCANS,
+    ),
     Mutation(
         name="followers write audit entries too",
         file="node/member.py",

@@ -40,8 +40,9 @@ class DocumentRows:
         self._pairs, self._coll, self._counter = pairs, coll, counter
 
     def __iter__(self) -> Iterator[tuple[int, Pair]]:
-        counter = self._counter
-        for pair in self._pairs:
+        # This object lives as long as any row is in use, and must not keep the scan open.
+        counter, pairs, self._pairs = self._counter, self._pairs, iter(())
+        for pair in pairs:
             counter.bytes_read += len(pair[1])
             yield _unpack_id(pair[0], _ID_OFFSET)[0], pair
 

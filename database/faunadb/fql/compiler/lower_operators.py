@@ -1,7 +1,7 @@
 """Lowering of binary operators to closures.
 
-`+`, `-`, `==`, `<` and `>` handle two Ints inline, and `==` also handles two strings. All other
-cases call `runtime.operators`.
+`+`, `-` and the comparisons handle two Ints inline, and `==` and `!=` also handle two strings. All
+other cases call `runtime.operators`.
 
 Note: these closures are the hottest code in the evaluator. Any work added to them slows down every
 query.
@@ -123,10 +123,40 @@ def _greater(left: Code, right: Code, slow: Operator) -> Code:
     return run
 
 
+def _differs(left: Code, right: Code, slow: Operator) -> Code:
+    def run(rt: Runtime, frame: Frame) -> Any:
+        a, b = left(rt, frame), right(rt, frame)
+        kind = type(a)
+        if kind is type(b) and (kind is str or kind is int):
+            return a != b
+        return slow(rt, a, b)
+
+    return run
+
+
+def _at_most(left: Code, right: Code, slow: Operator) -> Code:
+    def run(rt: Runtime, frame: Frame) -> Any:
+        a, b = left(rt, frame), right(rt, frame)
+        return a <= b if type(a) is int and type(b) is int else slow(rt, a, b)
+
+    return run
+
+
+def _at_least(left: Code, right: Code, slow: Operator) -> Code:
+    def run(rt: Runtime, frame: Frame) -> Any:
+        a, b = left(rt, frame), right(rt, frame)
+        return a >= b if type(a) is int and type(b) is int else slow(rt, a, b)
+
+    return run
+
+
 _FAST_PATHS: dict[str, Callable[[Code, Code, Operator], Code]] = {
     "+": _add,
     "-": _minus,
     "==": _equals,
     "<": _less,
     ">": _greater,
+    "!=": _differs,
+    "<=": _at_most,
+    ">=": _at_least,
 }

@@ -171,13 +171,15 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
     Two separate arrays or objects with the same content compare as -1.
     """
     a, b = type(left), type(right)
-    if a is b:
-        if a is int:
+    if a in _NUMBERS and b in _NUMBERS:  # NaN and equal values, such as two zeros, need the key.
+        if left < right:
+            return -1
+        if left > right:
+            return 1
+    if a is str and b is str:
+        if left.isascii() and right.isascii():
             return _three_way(left, right)
-        if a is str:
-            if left.isascii() and right.isascii():
-                return _three_way(left, right)
-            return _three_way(utf16(left), utf16(right))
+        return _three_way(utf16(left), utf16(right))
     if (a in _NUMBERS or a is Id) and (b in _NUMBERS or b is Id):
         return _three_way(_number_key(_as_number(left)), _number_key(_as_number(right)))
     if a is Id or b is Id:
@@ -236,7 +238,7 @@ def sort_key(rt: Runtime, value: Any) -> Any:
     kind = type(value)
     if kind is str:
         return (2, utf16(value))
-    if kind in (int, Long, float):
+    if kind in _NUMBERS:
         return (0, _number_key(value))
     rt.charge(1)
     rank = _SET_RANK if isinstance(value, SetValue) else _RANKS[kind]

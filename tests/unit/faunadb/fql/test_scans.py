@@ -137,7 +137,7 @@ def random_query(rng: random.Random, times: list[str]) -> str:
             f"{found}.map(d => [d.{a}, at ({past}) {{ d?.{a} }}, d.{a}]).toArray()",
             f"let all = {found}.toArray()\n{random_write(rng)}all.map(d => d?.{a})",
             f"let all = at ({past}) {{ {found}.toArray() }}\nall.map(d => d?.{a})",
-            f"let page = {found}.map(.{a}).paginate(2)\n[page.data, Set.paginate(page.after!).data]",
+            f"let p = {found}.map(.{a}).paginate(2)\n[p.data, Set.paginate(p.after!).data]",
             f"each(d => d?.{a})",
             "total()",
         ]
