@@ -41,7 +41,7 @@ class FrameType(IntEnum):
     SNAPSHOT_BEGIN = 8  # msgpack of (digest, manifest)
     SNAPSHOT_CHUNK = 9  # u64 offset, then data
     SNAPSHOT_END = 10
-    SNAPSHOT_ACK = 11  # u64 offset of the next chunk; the reply to BEGIN and CHUNK
+    SNAPSHOT_ACK = 11  # u64 offset of the next chunk; in reply to BEGIN, also a u8 window
     SNAPSHOT_DONE = 12  # one byte: 1 if the snapshot is complete and durable
 
 
@@ -269,7 +269,7 @@ def decode_begin(body: bytes) -> tuple[bytes, bytes]:
 
 
 def encode_chunk(offset: int, data: bytes = b"") -> bytes:
-    """Encode the body of a SNAPSHOT_CHUNK frame or, without `data`, of a SNAPSHOT_ACK frame."""
+    """Encode the body of a SNAPSHOT_CHUNK or SNAPSHOT_ACK frame."""
     return _OFFSET.pack(offset) + data
 
 

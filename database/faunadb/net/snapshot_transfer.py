@@ -1,9 +1,9 @@
 """The protocol that transfers a snapshot between members over a dedicated connection.
 
     sender    BEGIN(digest, manifest)        CHUNK(offset, data) ...      END
-    receiver          ACK(offset)            ACK(next offset)             DONE(1 | 0)
+    receiver          ACK(offset, window)    ACK(next offset)             DONE(1 | 0)
 
-Every chunk is acknowledged, and at most `CHUNKS_IN_FLIGHT_MAX` are unacknowledged. Reading, sending
+Every chunk is acknowledged, and at most `window` chunks are unacknowledged. Reading, sending
 and writing therefore overlap, and the rate is bounded by the receiver's disk and the sender's
 bandwidth limit. Each chunk is protected by the frame's CRC32C, and the sink verifies it against the
 manifest.
@@ -28,8 +28,10 @@ from faunadb.net.frames import (
 from faunadb.raft.entries import MemberId
 
 STEP_TIMEOUT_S = 60.0  # DONE may take ten times as long, because the receiver verifies first
-FRAMES_QUEUED_MAX = 4  # part of the wire protocol: a receiver disconnects if it is exceeded
-CHUNKS_IN_FLIGHT_MAX = FRAMES_QUEUED_MAX - 1  # one queue slot is reserved for end of stream
+# The window that a receiver announces, in chunks. It covers a pause of either event loop or disk.
+WINDOW_CHUNKS = 8
+UNANNOUNCED_WINDOW_CHUNKS = 3  # the window of a receiver that announces none
+FRAMES_QUEUED_MAX = WINDOW_CHUNKS + 1  # one slot is reserved for end of stream
 
 
 class ChunkSource(Protocol):
@@ -87,11 +89,12 @@ async def send(
     """Send `source` and return whether the receiver stored it. Raises OSError or TimeoutError."""
     loop = asyncio.get_running_loop()
     channel.send(FrameType.SNAPSHOT_BEGIN, encode_body((source.digest, source.manifest_block)))
-    offset = await _next_ack(frames)
+    offset, announced = await _next_ack(frames)
+    window = max(1, min(announced[0], WINDOW_CHUNKS)) if announced else UNANNOUNCED_WINDOW_CHUNKS
     in_flight = deque[int]()
     next_send_s = loop.time()
     while offset < source.data_bytes or in_flight:
-        if offset < source.data_bytes and len(in_flight) < CHUNKS_IN_FLIGHT_MAX:
+        if offset < source.data_bytes and len(in_flight) < window:
             await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # also yields between chunks
             data = await source.chunk(offset)
             channel.send(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset, data))
@@ -99,7 +102,7 @@ async def send(
             offset += len(data)
             next_send_s = max(next_send_s + len(data) / bytes_per_s, loop.time())
         else:
-            next_offset = await _next_ack(frames)
+            next_offset, _ = await _next_ack(frames)
             if next_offset <= in_flight.popleft():
                 return False
             offset = max(offset, next_offset)
@@ -124,7 +127,7 @@ async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink:
     if begin.kind is not FrameType.SNAPSHOT_BEGIN:
         raise Malformed(f"expected SNAPSHOT_BEGIN, got {begin.kind.name}")
     next_offset = await sink.begin(sender, *decode_begin(begin.body))
-    channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset))
+    channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset, bytes((WINDOW_CHUNKS,))))
     while (frame := await frames.next(STEP_TIMEOUT_S)).kind is FrameType.SNAPSHOT_CHUNK:
         next_offset = await sink.add(*decode_chunk(frame.body))
         channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset))
@@ -133,8 +136,8 @@ async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink:
     return await sink.finish()
 
 
-async def _next_ack(frames: FrameQueue) -> int:
+async def _next_ack(frames: FrameQueue) -> tuple[int, bytes]:
     frame = await frames.next(STEP_TIMEOUT_S)
     if frame.kind is not FrameType.SNAPSHOT_ACK:
         raise ConnectionError(f"expected SNAPSHOT_ACK, got {frame.kind.name}")
-    return decode_chunk(frame.body)[0]
+    return decode_chunk(frame.body)

@@ -15,8 +15,10 @@ import pytest
 
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net.frames import FrameType, Hello, Rejection, RejectReason, encode_frame
+from faunadb.net import snapshot_transfer
+from faunadb.net.frames import FrameType, Hello, Rejection, RejectReason, encode_chunk, encode_frame
 from faunadb.net.peers import PeerNetwork, PeerSettings
+from faunadb.net.snapshot_transfer import WINDOW_CHUNKS
 from faunadb.net.tls import Credentials, client_context
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
@@ -454,26 +456,35 @@ async def test_transfer_ends_when_the_receiver_is_removed(folder: Path) -> None:
         sink.unblocked.set()
 
 
-async def test_three_chunks_are_sent_without_acknowledgement(folder: Path) -> None:
-    """Every receiver of this wire version can buffer that many."""
+@pytest.mark.parametrize(
+    ("announced", "window"),
+    [(None, WINDOW_CHUNKS), (b"", 3), (b"\x02", 2), (b"\xff", WINDOW_CHUNKS)],
+)
+async def test_one_window_of_chunks_is_sent_without_acknowledgement(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, announced: bytes | None, window: int
+) -> None:
+    """A receiver of an earlier version announces no window, and can buffer three chunks."""
+
+    def encode(offset: int, data: bytes = b"") -> bytes:
+        return encode_chunk(offset, announced if len(data) == 1 and announced is not None else data)
+
+    monkeypatch.setattr(snapshot_transfer, "encode_chunk", encode)
     sink, source = BlockedSink(), MemorySource(bytes(range(256)) * 40)
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
         sending = group.create_task(a.network.send_snapshot(b.id, source))
-        await until(lambda: len(source.offsets) >= 3)
+        await until(lambda: len(source.offsets) >= window)
         await asyncio.sleep(0.05)
         in_flight = source.offsets[:]
         sink.unblocked.set()
         assert await sending
-    assert [0, 1000, 2000] == in_flight
+    assert list(range(0, 1000 * window, 1000)) == in_flight
     assert source.data == bytes(sink.data)
 
 
-@pytest.mark.parametrize(
-    ("received_bytes", "offsets"), [(7000, [0, 1000, 2000, 7000]), (0, [0, 1000, 2000])]
-)
+@pytest.mark.parametrize(("received_bytes", "later_offsets"), [(19_000, [19_000]), (0, [])])
 async def test_sender_follows_the_offset_of_the_receiver(
-    folder: Path, received_bytes: int, offsets: list[int]
+    folder: Path, received_bytes: int, later_offsets: list[int]
 ) -> None:
     """Chunks that the receiver already has are skipped. If it makes no progress, the send fails."""
 
@@ -483,11 +494,11 @@ async def test_sender_follows_the_offset_of_the_receiver(
         async def add(self, offset: int, data: bytes) -> int:
             return received_bytes and max(received_bytes, offset + len(data))
 
-    source = MemorySource(bytes(8000))
+    source = MemorySource(bytes(20_000))
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=FixedOffsetSink())
     async with started(a, b):
         assert bool(received_bytes) == await a.network.send_snapshot(b.id, source)
-    assert offsets == source.offsets
+    assert [*range(0, 1000 * WINDOW_CHUNKS, 1000), *later_offsets] == source.offsets
 
 
 class BlackholeProxy:
