@@ -28,6 +28,8 @@ VISITED_BYTES_MAX = 1024 * 1024  # Bytes per command, since all of them may be r
 QUERY_US_MAX = 600_000_000
 # The pause between sweeps, which leaves the page cache of a small member to queries.
 SWEEP_PAUSE_US = 60_000_000
+# The sweep is behind if at least this fraction of the keys in a slice is removable.
+BEHIND_FRACTION = 0.25
 
 SchemaAt = Callable[[Reader, int, int], Schema]  # (reader, database, time in microseconds)
 
@@ -97,13 +99,19 @@ class RemovalPlanner:
     """Sweeps the state one slice at a time and plans `RemoveVersions` commands on the leader.
 
     The position is kept only in memory. A new leader restarts the sweep, which costs only time. The
-    planner pauses between sweeps.
+    planner pauses between sweeps. `is_behind` is True if the last slice was worth removing without
+    a pause before the next one.
+
+    A sweep leaves a collection or index at the key that was last when it entered. Otherwise it
+    could follow new documents forever and never reach the other collections.
     """
 
     def __init__(self, schema_at: SchemaAt) -> None:
         self._schema_at = schema_at
         self._position = keys.DOCUMENTS
         self._paused_until_us = 0
+        self._last_key = b""  # of the range being swept, when the sweep entered it
+        self.is_behind = False
 
     def next(
         self, reader: Reader, now_us: int, is_late: Callable[[], bool] = lambda: False
@@ -113,6 +121,7 @@ class RemovalPlanner:
         The slice ends early once `is_late` returns True. The command records the resulting key
         count, so all replicas process the same slice.
         """
+        self.is_behind = False
         if now_us < self._paused_until_us:
             return None
         in_schemas = self._position >= keys.SCHEMA
@@ -127,6 +136,8 @@ class RemovalPlanner:
             self._position = gc_range.end
             return None
         start = max(self._position, gc_range.start)
+        if start == gc_range.start:
+            self._last_key, _ = next(reader.scan(start, gc_range.end, reverse=True))
         command = RemoveVersions(
             start,
             gc_range.end,
@@ -135,7 +146,11 @@ class RemovalPlanner:
             everything=gc_range.everything,
         )
         result = _scan_slice(reader, command)
-        if result.visited < command.keys_max:
+        self.is_behind = len(result.removable) >= BEHIND_FRACTION * result.visited
+        if (
+            result.visited < command.keys_max
+            or result.last_key[: -keys.SUFFIX_BYTES] > self._last_key
+        ):
             self._position = gc_range.end
         else:
             # Revisit the prefix whose versions were split by the slice, unless that makes no

@@ -120,6 +120,23 @@ def test_history_is_removed_only_after_retention_period() -> None:
     assert {"n": 3} == getattr(harness.view().get(1025, 1), "data", None)
 
 
+def test_sweep_does_not_follow_new_documents_forever() -> None:
+    harness = StoreHarness()
+    growing, later = harness.define(1024, {"name": "A"}), harness.define(1025, {"name": "B"})
+    for number in range(2):
+        harness.run(put_document(later, 1, {"n": number}))
+    harness.now_us += RETENTION_US + MINUTE_US
+    planner, removals = make_planner(harness), []
+
+    for doc_id in range(1, 100):  # Three new documents for each slice of two keys.
+        harness.run(put_document(growing, doc_id, {}))
+        if doc_id % 3 == 0:
+            with harness.kv.read() as reader:
+                removals.append(planner.next(reader, harness.now_us, is_late=lambda: True))
+
+    assert [keys.collection_prefix(0, 1025)] == [each.start for each in removals if each][:1]
+
+
 def test_slow_disk_shortens_slices_but_collection_finishes() -> None:
     """Reading 1,000 keys from a slow disk could block the leader until it loses leadership."""
     harness = StoreHarness()
