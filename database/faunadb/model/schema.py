@@ -9,6 +9,7 @@ Note: the names and aliases of collections and functions share one namespace.
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, StrEnum
+from functools import cached_property
 
 import msgspec
 
@@ -56,7 +57,7 @@ class IndexStatus(StrEnum):
     FAILED = "failed"
 
 
-class IndexDefinition(msgspec.Struct, frozen=True):
+class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     """One index. `id` identifies its backing index, which indexes of the same shape share."""
 
     id: int
@@ -68,6 +69,23 @@ class IndexDefinition(msgspec.Struct, frozen=True):
     collation: int  # The version of the string collation in its keys.
     unique: bool = False  # True if the index enforces a unique constraint on `terms`.
     since_us: int = 0  # When its build finished. Its entries are incomplete before that.
+
+    @cached_property
+    def paths(self) -> tuple[Path, ...]:
+        """The paths of the terms, followed by those of the values."""
+        return (*self.terms, *[item.path for item in self.values])
+
+    @cached_property
+    def descending(self) -> tuple[bool, ...]:
+        """The direction of each value."""
+        return tuple([item.descending for item in self.values])
+
+    @cached_property
+    def field_names(self) -> tuple[str, ...] | None:
+        """The field of each of `paths`, or None if one is nested or refers to metadata."""
+        names = tuple([str(path.parts[0]) for path in self.paths if len(path.parts) == 1])
+        is_flat = len(names) == len(self.paths) and {"id", "ts", "ttl"}.isdisjoint(names)
+        return names if is_flat else None
 
 
 class CheckDefinition(msgspec.Struct, frozen=True):
@@ -87,7 +105,7 @@ class ComputedField(msgspec.Struct, frozen=True):
     signature: str | None = None
 
 
-class CollectionDefinition(msgspec.Struct, frozen=True):
+class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     """One user or system collection.
 
     `staged` is its definition in the staged schema, if any. That definition lists only the indexes
@@ -107,6 +125,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True):
     history_floor_us: int = 0  # History before this time is gone, despite `history_days`.
     migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
     staged: "CollectionDefinition | None" = None
+
+    @cached_property
+    def maintained_indexes(self) -> tuple[IndexDefinition, ...]:
+        """The indexes that writes must update. A failed index is never read."""
+        return tuple([index for index in self.indexes if index.status is not IndexStatus.FAILED])
 
     def index(self, name: str) -> IndexDefinition | None:
         """Return the index named `name`, or None if there is none."""

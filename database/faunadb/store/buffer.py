@@ -83,6 +83,7 @@ class Buffer:
         self._points.add(keys.schema_prefix(scope))
         # The sorted keys of `own`, built by the first scan that needs them.
         self._order: SortedList[bytes] | None = None
+        self._unused: Range = b"", b""  # Prefixes that are known to have no stored version.
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.is_audited = False  # True if a definition or key has been written.
@@ -106,6 +107,19 @@ class Buffer:
             return Version(prefix, None, own.raw)
         self._points.add(prefix)
         return mvcc.newest(self.reader, prefix, self.ts)
+
+    def is_unused(self, prefix: bytes, end: bytes) -> bool:
+        """Return True if `prefix` has no version, stored or buffered.
+
+        One lookup, which stops at `end`, also answers for the prefixes up to the next stored key.
+        """
+        low, high = self._unused
+        if not low <= prefix < high:
+            found = self.reader.first(prefix, end)
+            high = end if found is None else found[0][: -keys.SUFFIX_BYTES]
+            self._unused = prefix, high
+        self._points.add(prefix)  # Another transaction may create it.
+        return prefix < high and prefix not in self.own
 
     def visible(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
@@ -162,15 +176,16 @@ class Buffer:
 
     def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
         """Buffer versions by prefix. Raises `invalid_request` if the transaction exceeds 16 MiB."""
+        own, size_bytes = self.own, self.bytes_written
         for prefix, entry in entries:
-            before = self.own.get(prefix)
-            if before is not None:
-                self.bytes_written -= len(prefix) + len(before.raw)
+            if prefix in own:
+                size_bytes -= len(prefix) + len(own[prefix].raw)
             elif self._order is not None:
                 self._order.add(prefix)
-            self.bytes_written += len(prefix) + len(entry.raw)
-            self.own[prefix] = entry
-        logged = self.bytes_written + PAIR_BYTES * len(self.own)
+            size_bytes += len(prefix) + len(entry.raw)
+            own[prefix] = entry
+        self.bytes_written = size_bytes
+        logged = size_bytes + PAIR_BYTES * len(own)
         if logged > TRANSACTION_BYTES_MAX:
             raise QueryError(
                 "invalid_request",

@@ -20,8 +20,6 @@ from faunadb.model.schema import (
     USER_COLLECTION_MAX,
     USER_COLLECTION_MIN,
     CollectionDefinition,
-    Document,
-    IndexDefinition,
     IndexStatus,
     SystemCollection,
 )
@@ -153,30 +151,14 @@ def stored_collections(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
         yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
 
 
-def build_entries(
-    buffer: Buffer,
-    compute: Compute,
-    coll: CollectionDefinition,
-    index: IndexDefinition,
-    document: Document,
-) -> None:
-    """Write those index entries of `document` that are missing or differ."""
-    entries = compute_entries(IndexContext(buffer.scope, coll, compute, buffer.ts), index, document)
-    missing = []
-    for prefix, entry in entries.items():
-        present = buffer.current(prefix)
-        if present is None or present.raw != entry.raw:
-            missing.append((prefix, entry))
-    buffer.write(missing)
-
-
 def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new_ids: set[int]) -> None:
+    context = IndexContext(buffer.scope, coll, compute, buffer.ts)
     indexes = {index.id: index for index in coll.indexes if index.id in new_ids}
     start = keys.collection_prefix(buffer.scope, coll.id)
     for found in list(buffer.live(start, keys.successor(start))):
         document = decode_document(found, coll)
         for index in indexes.values():
-            build_entries(buffer, compute, coll, index, document)
+            buffer.write(compute_entries(context, index, document).items())
 
 
 def stored_collection(buffer: Buffer, doc_id: int) -> Fields:

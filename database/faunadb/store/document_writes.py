@@ -35,7 +35,8 @@ class WrittenDocument(msgspec.Struct):
         `version` is None if nothing needs to be stored, because the query deleted a document
         that it had created. `entries` holds all index entries of the new version and is modified.
         """
-        buffer.discard_writes(self.own)
+        if self.own:
+            buffer.discard_writes(self.own)
         for entry_prefix, before in self.base_entries.items():
             if entry_prefix not in entries:
                 entries[entry_prefix] = Entry(mvcc.DELETED, None)
@@ -50,14 +51,15 @@ class WrittenDocument(msgspec.Struct):
 def encode_document(data: Fields, ttl: Time | None) -> bytes:
     """Encode a document version. Raises `invalid_request` if it is too deep or too large."""
     try:
-        too_deep = nesting_depth(data) > DEPTH_MAX
+        raw = mvcc.encode_version(data, ttl)
+        # Each level takes at least one byte.
+        too_deep = len(raw) > DEPTH_MAX and nesting_depth(data) > DEPTH_MAX
     except RecursionError:
         too_deep = True
     if too_deep:
         raise QueryError(
             "invalid_request", f"A document cannot be nested more than {DEPTH_MAX} levels deep."
         )
-    raw = mvcc.encode_version(data, ttl)
     if len(raw) > VERSION_BYTES_MAX:
         raise QueryError(
             "invalid_request",

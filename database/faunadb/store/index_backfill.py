@@ -1,16 +1,19 @@
 """Incremental index builds for large collections, in steps that are ordinary transactions.
 
 The leader runs `backfill_step` at the tip until no build is pending (`index_builds.py`). A step
-reads the next documents in ID order and writes their missing entries. Steps are small, because the
+reads the next documents in ID order and writes their entries. Steps are small, because the
 leader does nothing else during one. Each step stores the position of the next one in the replicated
 state, so a new leader can resume the build (safety rule 13 in `docs/internals/safety.md`).
 Concurrent writes maintain the index as if it were complete, and the last step marks it as complete.
+A step may therefore repeat an entry. That only adds a version, and is cheaper than a lookup.
 
 Note: a step reads a key range. If it is computed away from the tip, it must be validated like any
 other query.
 """
 
 from collections.abc import Callable
+
+import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import (
@@ -22,15 +25,15 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
 from faunadb.store.buffer import Buffer
-from faunadb.store.catalog_writes import build_entries, bump_schema_version, stored_collection
-from faunadb.store.documents import decode_document
+from faunadb.store.catalog_writes import bump_schema_version, stored_collection
 from faunadb.store.index_builds import build_position, end_build, save_build_position
-from faunadb.store.index_entries import Compute, Entry
+from faunadb.store.index_entries import Compute, Entry, IndexContext, compute_entries, entries_for
 from faunadb.store.index_reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.rows import DocumentRows
 from faunadb.store.schema import BACKING, STAGED
 
-STEP_DOCUMENTS_MAX = 100
+STEP_ENTRIES_MAX = 500  # A single document may exceed it.
 STEP_VISITED_MAX = 2000  # Includes deleted and expired documents.
 STEP_BYTES_MAX = 256 * 1024  # Limits reads and writes separately. A single document may exceed it.
 
@@ -75,23 +78,24 @@ def _index_batch(
 ) -> None:
     first = keys.document_prefix(buffer.scope, coll.id, build_position(buffer, index.id))
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
-    indexed = bytes_read = 0
-    for visited, version in enumerate(mvcc.scan_newest(buffer.reader, first, end, buffer.ts)):
+    counter = _BytesRead()
+    rows = DocumentRows(mvcc.newest_pairs(buffer.reader, first, end, buffer.ts), coll, counter)
+    entries_of = _entry_source(IndexContext(buffer.scope, coll, compute, buffer.ts), index, rows)
+    for visited, (doc_id, row) in enumerate(rows):
         if visited and (
-            indexed >= STEP_DOCUMENTS_MAX
+            len(buffer.own) >= STEP_ENTRIES_MAX
             or visited >= STEP_VISITED_MAX
-            or max(bytes_read, buffer.bytes_written) >= STEP_BYTES_MAX
+            or counter.bytes_read > STEP_BYTES_MAX
+            or buffer.bytes_written >= STEP_BYTES_MAX
             or is_late()
         ):
-            buffer.record_range_read(first, version.prefix)
-            save_build_position(buffer, index.id, keys.entry_doc_id(version.prefix))
+            buffer.record_range_read(first, keys.document_prefix(buffer.scope, coll.id, doc_id))
+            save_build_position(buffer, index.id, doc_id)
             return
-        bytes_read += len(version.raw)
-        if not version.live_at(buffer.ts):
+        if row[1][0] != mvcc.LIVE and not mvcc.is_live(row[1], buffer.ts):
             continue
-        indexed += 1
         try:
-            build_entries(buffer, compute, coll, index, decode_document(version, coll))
+            buffer.write(entries_of(doc_id, row).items())
         except (QueryError, RecursionError):  # The document cannot be indexed.
             # The buffer may be too full to take the status update.
             buffer.discard_writes(tuple(buffer.own))
@@ -99,6 +103,24 @@ def _index_batch(
             return
     buffer.record_range_read(first, end)
     _finish(buffer, coll.id, index.id, IndexStatus.COMPLETE)
+
+
+class _BytesRead(msgspec.Struct):
+    bytes_read: int = 0
+
+
+def _entry_source(
+    context: IndexContext, index: IndexDefinition, rows: DocumentRows
+) -> Callable[[int, mvcc.Pair], dict[bytes, Entry]]:
+    """Return a function that computes the entries of a row, decoding as little of it as it can."""
+    names = index.field_names or ()
+    decodable = {name for name in names if name.isidentifier()}
+    if not names or len(decodable) < len(names) or context.coll.computed_fields:
+        return lambda _, row: compute_entries(context, index, rows.document(row))
+    decode = rows.decoder(names)
+    return lambda doc_id, row: entries_for(
+        context, index, [*decode(row)], doc_id, mvcc.decode_ttl(row[1])
+    )
 
 
 def _finish(buffer: Buffer, coll: int, index: int, status: IndexStatus) -> None:

@@ -13,7 +13,7 @@ the field fails to evaluate. It receives the snapshot time in microseconds, whic
 timestamp of an uncommitted version.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import product
 from math import prod
 
@@ -26,7 +26,7 @@ from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, resolved
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
-from faunadb.store.keyspace.mvcc import encode_version
+from faunadb.store.keyspace.mvcc import PLACEHOLDER, encode_version
 
 Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 
@@ -100,67 +100,68 @@ def compute_entries(
 
     Raises `invalid_request` if there are too many entries or one is too large.
     """
+    if (names := index.field_names) is None or context.coll.computed_fields:
+        row = [_value_at(context, path.parts, document) for path in index.paths]
+    else:
+        row = [*map(document.data.get, names)]
+    return entries_for(context, index, row, document.id, document.ttl)
+
+
+def entries_for(
+    context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
+) -> dict[bytes, Entry]:
+    """Return the result of `compute_entries` for a document that has `row` at `index.paths`."""
     check_collation(index)
-    columns = [_column(context, path, document) for path in index.terms]
-    descending = []
-    for item in index.values:
-        columns.append(_column(context, item.path, document))
-        descending.append(item.descending)
-    _check_count(index, document, columns)
     term_count = len(index.terms)
+    terms: Iterable[Sequence[Value]] = (row[:term_count],)
+    values: Iterable[list[Value]] = (row[term_count:],)
+    if list in map(type, row):
+        columns = [*map(_column, index.paths, row)]
+        _check_count(index, doc_id, columns)
+        terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
-    for term in product(*columns[:term_count]):
-        if term and term.count(None) == term_count:
-            continue
-        head = b""
-        for value in product(*columns[term_count:]):
-            raw = encode_version(list(value), document.ttl)
-            _check_size(raw)
-            deferred = None
-            if any(map(has_transaction_time, term + value)):
-                encoded = encode_value(list(term)), encode_value(list(value))
-                deferred = DeferredKey(
-                    context.scope, index.id, *encoded, tuple(descending), document.id
-                )
+    for term in terms:
+        head, encoded = keys.index_prefix(context.scope, index.id), b""
+        if term:
+            if term.count(None) == term_count:
+                continue
+            encoded = keys.encoded_terms(term)
+            head += keys.digest(encoded)
+        for value in values:
+            raw = encode_version(value, ttl)
+            if len(raw) > INDEX_KEY_BYTES_MAX or len(encoded) > INDEX_KEY_BYTES_MAX:
+                raise _too_large(raw if len(raw) > INDEX_KEY_BYTES_MAX else encoded)
+            # The bytes of a placeholder can also occur inside a number or a string.
+            if (raw + encoded).count(PLACEHOLDER) and has_transaction_time([*term, *value]):
+                parts = encode_value(list(term)), encode_value(value)
+                deferred = DeferredKey(context.scope, index.id, *parts, index.descending, doc_id)
                 prefix = deferred.prefix_at(context.now_us)
             else:
-                head = head or _head(context.scope, index, term)
-                position = keys.values_key(value, descending) if value else b""
-                prefix = keys.entry_prefix(head, position, document.id)
-            found.setdefault(prefix, Entry(raw, deferred))
+                position = keys.values_key(value, index.descending) if value else b""
+                prefix, deferred = keys.entry_prefix(head, position, doc_id), None
+            if prefix not in found:
+                found[prefix] = Entry(raw, deferred)
     return found
 
 
-def _head(scope: int, index: IndexDefinition, term: tuple[Value, ...]) -> bytes:
-    if not term:
-        return keys.index_prefix(scope, index.id)
-    encoded = keys.encoded_terms(term)
-    _check_size(encoded)
-    return keys.hashed_prefix(scope, index.id, encoded)
-
-
-def _check_count(
-    index: IndexDefinition, document: Document, columns: Sequence[Sequence[Value]]
-) -> None:
+def _check_count(index: IndexDefinition, doc_id: int, columns: Sequence[Sequence[Value]]) -> None:
     count = prod(map(len, columns))
     if count > ENTRIES_PER_VERSION_MAX:
         raise QueryError(
             "invalid_request",
-            f"Index entries for doc {document.id} and index {index.name} are {count}, which "
+            f"Index entries for doc {doc_id} and index {index.name} are {count}, which "
             f"exceeds the limit of {ENTRIES_PER_VERSION_MAX}",
         )
 
 
-def _check_size(key: bytes) -> None:
-    if len(key) > INDEX_KEY_BYTES_MAX:
-        raise QueryError(
-            "invalid_request", f"Key bytes ({len(key)}) exceeds threshold ({INDEX_KEY_BYTES_MAX})"
-        )
+def _too_large(key: bytes) -> QueryError:
+    return QueryError(
+        "invalid_request", f"Key bytes ({len(key)}) exceeds threshold ({INDEX_KEY_BYTES_MAX})"
+    )
 
 
-def _column(context: IndexContext, path: Path, document: Document) -> list[Value]:
-    """Return the value at `path` in a list, or the distinct elements of an `mva` array."""
-    value = _value_at(context, path.parts, document)
+def _column(path: Path, value: Value) -> list[Value]:
+    """Return the value of `path` in a list, or the distinct elements of an `mva` array."""
     if path.mva and isinstance(value, list):
         return _distinct(value) or [None]
     return [value]

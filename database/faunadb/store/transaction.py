@@ -14,6 +14,8 @@ transaction's timestamp.
 from collections.abc import Callable, Iterator, Sequence
 from typing import Self
 
+import msgspec
+
 from faunadb.errors import QueryError
 from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.schema import (
@@ -23,7 +25,6 @@ from faunadb.model.schema import (
     Document,
     IndexDefinition,
     IndexEntry,
-    IndexStatus,
     Schema,
 )
 from faunadb.model.values import Fields, Time, Value, resolved
@@ -324,18 +325,7 @@ class QueryView:
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         state = self._begin_write(coll, prefix)
         state.deleted = False
-        entries: dict[bytes, Entry] = {}
-        document = Document(coll.id, doc_id, None, data, ttl)
-        by_index = []
-        for index in _maintained_indexes(coll):
-            index_entries = self._entries(coll, index, document)
-            entries.update(index_entries)
-            if index.unique:
-                by_index.append((index, index_entries))
-        if by_index:
-            check_unique(doc_id, by_index, self._buffer.live)
-        if coll.staged is not None:
-            entries.update(self._staged_entries(coll.staged, document))
+        entries = self._entries(coll, Document(coll.id, doc_id, None, data, ttl), enforce=True)
         state.replace(self._buffer, prefix, Entry(raw, None), entries)
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
@@ -355,10 +345,12 @@ class QueryView:
 
         See safety rule 27 in `docs/internals/safety.md`.
         """
+        buffer = self._buffer
+        end = keys.collection_prefix(buffer.scope, coll + 1)
         while True:
-            doc_id = self.new_id()
-            prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
-            if self._buffer.current(prefix) is None:
+            doc_id = self._generate_id(buffer.ts)
+            prefix = keys.document_prefix(buffer.scope, coll, doc_id)
+            if buffer.is_unused(prefix, end):
                 # Record the absence, so that the write that follows skips a second lookup.
                 self._written[prefix] = WrittenDocument(None, {}, [])
                 return doc_id
@@ -369,26 +361,44 @@ class QueryView:
             base = self._buffer.current(prefix)
             state = self._written[prefix] = WrittenDocument(base, {}, [])
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
-                document = decode_document(base, coll)
-                for index in _maintained_indexes(coll):
-                    state.base_entries.update(self._entries(coll, index, document))
-                if coll.staged is not None:
-                    state.base_entries.update(self._staged_entries(coll.staged, document))
+                state.base_entries = self._entries(coll, decode_document(base, coll))
         return state
 
     def _entries(
-        self, coll: CollectionDefinition, index: IndexDefinition, document: Document
+        self, coll: CollectionDefinition, document: Document, *, enforce: bool = False
     ) -> dict[bytes, Entry]:
-        now_us = self._buffer.ts
-        found = compute_entries(
-            IndexContext(self.schema.scope, coll, self._compute, now_us), index, document
-        )
-        # With a complete reader, the query commits at exactly `now_us` or not at all. Otherwise
-        # its timestamp may be later, so the entries must not depend on the timestamp.
-        is_exact = self._complete_through_us == now_us
-        if is_exact or document.ts is not None or not coll.computed_fields:
-            return found
-        probe = IndexContext(self.schema.scope, coll, self._compute, now_us + TIME_PROBE_OFFSET_US)
+        """Return the index entries of a version. With `enforce`, check the unique constraints.
+
+        This includes the indexes that exist only in the staged schema. A document that such an
+        index cannot hold makes the write fail, unless the index build has already failed.
+        """
+        entries: dict[bytes, Entry] = {}
+        by_index = []
+        context = IndexContext(self.schema.scope, coll, self._compute, self._buffer.ts)
+        for index in coll.maintained_indexes:
+            found = compute_entries(context, index, document)
+            if coll.computed_fields and document.ts is None:
+                self._check_time_independent(context, index, document, found)
+            if index.unique and enforce:
+                by_index.append((index, found))
+            entries |= found
+        if by_index:
+            check_unique(document.id, by_index, self._buffer.live)
+        if (staged := coll.staged) is not None and staged.indexes:
+            entries |= self._entries(staged, as_staged(staged, document))
+        return entries
+
+    def _check_time_independent(
+        self,
+        context: IndexContext,
+        index: IndexDefinition,
+        document: Document,
+        found: dict[bytes, Entry],
+    ) -> None:
+        """Raise `invalid_request` if the entries `found` depend on a timestamp that may change."""
+        if self._complete_through_us == context.now_us:
+            return  # With a complete reader, the query commits at exactly this time or not at all.
+        probe = msgspec.structs.replace(context, now_us=context.now_us + TIME_PROBE_OFFSET_US)
         if _fixed_entries(found) != _fixed_entries(compute_entries(probe, index, document)):
             raise QueryError(
                 "invalid_request",
@@ -396,23 +406,6 @@ class QueryView:
                 "time, which is not known yet in a long-running query. Write fewer documents per "
                 "query.",
             )
-        return found
-
-    def _staged_entries(
-        self, staged: CollectionDefinition, document: Document
-    ) -> dict[bytes, Entry]:
-        """Return a document's entries in the indexes that exist only in the staged schema.
-
-        A document that such an index cannot hold makes the write fail, unless the index build has
-        already failed.
-        """
-        if not staged.indexes:
-            return {}
-        document = as_staged(staged, document)
-        found: dict[bytes, Entry] = {}
-        for index in _maintained_indexes(staged):
-            found.update(self._entries(staged, index, document))
-        return found
 
     # ------------------------------------------------------------ writing definitions
 
@@ -461,13 +454,6 @@ class QueryView:
             stored_bytes(writes) + stored_bytes((b"", raw) for _, raw in deferred),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
         )
-
-
-def _maintained_indexes(coll: CollectionDefinition) -> list[IndexDefinition]:
-    """Return the indexes that writes must update. A failed index is never read, so it is
-    skipped.
-    """
-    return [index for index in coll.indexes if index.status is not IndexStatus.FAILED]
 
 
 def _fixed_entries(entries: dict[bytes, Entry]) -> dict[bytes, bytes]:

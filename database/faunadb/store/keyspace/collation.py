@@ -16,6 +16,7 @@ Note: sort keys are stored. Any change to them requires a new `COLLATION_VERSION
 every index with values until it is rebuilt (safety rule 13 in `docs/internals/safety.md`).
 """
 
+from codecs import charmap_decode, utf_16_be_encode
 from functools import cache
 from typing import Protocol
 
@@ -44,13 +45,14 @@ def _collator() -> _Collator:
 
 
 @cache
-def _ascii_tables() -> tuple[dict[int, str], dict[int, str]]:
-    primary, tertiary = {}, {}
-    for code in range(128):
-        ((first, _, third),) = _collator().collation_elements(chr(code))
-        primary[code] = first.to_bytes(2, "big").decode("latin-1") if first else ""
-        tertiary[code] = chr(third) if third else ""
-    return primary, tertiary
+def _ascii_tables() -> tuple[str, bytes, bytes]:
+    """Return the primary and tertiary weights by character code, and the codes without weights."""
+    weights = [_collator().collation_elements(chr(code))[0] for code in range(128)]
+    return (
+        "".join([chr(first) for first, _, _ in weights]),
+        bytes([third for _, _, third in weights]).ljust(256),
+        "".join(_IGNORED).encode(),
+    )
 
 
 def string_key(text: str) -> bytes:
@@ -64,9 +66,10 @@ def string_key(text: str) -> bytes:
 
 def _levels(text: str) -> bytes:
     if text.isascii():
-        to_primary, to_tertiary = _ascii_tables()
-        primary = text.translate(to_primary).encode("latin-1")
-        tertiary = text.translate(to_tertiary).encode("latin-1").rstrip(_COMMON_TERTIARY)
+        to_primary, to_tertiary, ignored = _ascii_tables()
+        codes = text.encode().translate(None, ignored)
+        primary = utf_16_be_encode(charmap_decode(codes, "strict", to_primary)[0])[0]
+        tertiary = codes.translate(to_tertiary).rstrip(_COMMON_TERTIARY)
         return primary + b"\x01\x01" + tertiary + _END
     levels: list[bytearray] = [bytearray(), bytearray(), bytearray()]
     level = 0

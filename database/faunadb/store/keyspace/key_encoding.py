@@ -29,7 +29,7 @@ _NAN = _NUMBER + b"\xff" * 10
 END = b"\x01"
 _NESTING = (dict, list)
 
-_DOUBLE, _BITS, _REST = struct.Struct(">d"), struct.Struct(">Q"), struct.Struct(">H")
+_DOUBLE, _BITS, _NUMBER_KEY = struct.Struct(">d"), struct.Struct(">Q"), struct.Struct(">cQH")
 _REF_KEY, _TIME_KEY = struct.Struct(">IQ"), struct.Struct(">QI")
 _SIGN, _ALL = 1 << 63, (1 << 64) - 1
 _REST_ZERO = 0x8000
@@ -47,9 +47,10 @@ def order_key(value: Value, *, descending: bool = False) -> bytes:
 
 def order_keys(values: Iterable[Value], descending: Iterable[bool]) -> bytes:
     """Return the concatenated sort keys of `values`, each in its own direction."""
-    return b"".join(
-        [order_key(value, descending=down) for value, down in zip(values, descending, strict=False)]
-    )
+    keys = b""
+    for value, down in zip(values, descending):  # noqa: B905 - a keyword makes `zip` slow
+        keys += order_key(value, descending=down)
+    return keys
 
 
 def array_prefix(value: list[Value], *, descending: bool) -> bytes:
@@ -73,26 +74,24 @@ def nesting_depth(value: Value) -> int:
         return 0
     deepest = 0
     for item in value.values() if isinstance(value, dict) else value:
-        if isinstance(item, _NESTING):
+        if type(item) in _NESTING:
             deepest = max(deepest, nesting_depth(item))
     return 1 + deepest
 
 
-def _double_bits(value: float) -> bytes:
-    (bits,) = _BITS.unpack(_DOUBLE.pack(value))
-    return _BITS.pack(_ALL ^ bits if bits & _SIGN else bits | _SIGN)
+def _number(near: float, rest: int) -> bytes:
+    (bits,) = _BITS.unpack(_DOUBLE.pack(near))
+    return _NUMBER_KEY.pack(_NUMBER, _ALL ^ bits if bits >= _SIGN else bits + _SIGN, rest)
 
 
 def _integer(value: int) -> bytes:
     near = float(value)
     # The nearest double is within 512 of a 64-bit integer, so the difference fits in two bytes.
-    return _NUMBER + _double_bits(near) + _REST.pack(_REST_ZERO + value - int(near))
+    return _number(near, _REST_ZERO + value - int(near))
 
 
 def _float(value: float) -> bytes:
-    if value != value:  # noqa: PLR0124 - true only for NaN
-        return _NAN
-    return _NUMBER + _double_bits(value) + _REST.pack(_REST_ZERO)
+    return _NAN if value != value else _number(value, _REST_ZERO)  # noqa: PLR0124 - true for NaN
 
 
 def _array(value: list[Value]) -> bytes:

@@ -96,28 +96,22 @@ def key_owner(key: bytes) -> tuple[int, int]:
 
 def terms_prefix(scope: int, index: int, terms: Sequence[Value]) -> bytes:
     """Return the common prefix of all index entries with exactly these terms."""
-    if not terms:
-        return index_prefix(scope, index)
-    return hashed_prefix(scope, index, encoded_terms(terms))
+    head = index_prefix(scope, index)
+    return head + digest(encoded_terms(terms)) if terms else head
 
 
 def encoded_terms(terms: Sequence[Value]) -> bytes:
     """Encode terms canonically: 1, 1.0 and "1" differ, but the order of object fields is
     ignored.
     """
-    return encode_value(list(map(canonical, terms)))
-
-
-def hashed_prefix(scope: int, index: int, encoded: bytes) -> bytes:
-    """Return the `terms_prefix` for the result of `encoded_terms`."""
-    return _COLL.pack(b"i", scope, index) + digest(encoded)
+    return encode_value([*map(canonical, terms)])
 
 
 def canonical(value: Value) -> Value:
     """Return `value` with the fields of all its objects sorted by name."""
-    if isinstance(value, dict):
+    if type(value) is dict:
         return {key: canonical(value[key]) for key in sorted(value)}
-    if isinstance(value, list):
+    if type(value) is list:
         return [canonical(item) for item in value]
     return value
 

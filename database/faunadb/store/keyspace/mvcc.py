@@ -31,7 +31,7 @@ _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
 TTL_END = 1 + _TTL.size
 _SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
-_PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
+PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
 BUFFERED = suffix(TS_MAX)  # The key suffix of a query's own write, which has no timestamp yet.
 _PREFIX, _SUFFIX = slice(-SUFFIX_BYTES), slice(-SUFFIX_BYTES, None)  # The two parts of a key.
 _unpack_suffix = struct.Struct(">Q").unpack_from
@@ -123,7 +123,7 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
                 "stack_overflow", "The call stack is too deep to read a document."
             ) from error
         raise
-    if ts is not None and raw.find(_PLACEHOLDER) >= 0:  # Faster than `in` for bytes.
+    if ts is not None and raw.find(PLACEHOLDER) >= 0:  # Faster than `in` for bytes.
         return resolved(value, Time.from_micros(ts))
     return value
 

@@ -5,6 +5,7 @@ from faunadb.model.schema import INDEX_MIN, ROOT, SystemCollection
 from faunadb.model.values import Fields
 from faunadb.store.databases import all_databases, deleted_at
 from faunadb.store.horizon import HISTORY_MIN_US
+from faunadb.store.index_backfill import STEP_ENTRIES_MAX
 from faunadb.store.keyspace import keys
 from faunadb.store.mvcc_gc import QUERY_US_MAX, RemovalPlanner
 from faunadb.store.transaction import QueryView
@@ -152,8 +153,8 @@ def test_large_deleted_database_is_collected_in_steps() -> None:
 
 
 def write_documents(view: QueryView, first: int) -> None:
-    for doc_id in range(first, first + 500):
-        view.put(view.schema.collections[1024], doc_id, {}, None)
+    for doc_id in range(first, first + STEP_ENTRIES_MAX + 1):
+        view.put(view.schema.collections[1024], doc_id, {"name": "n"}, None)
 
 
 def test_index_in_child_database_is_built() -> None:
@@ -170,7 +171,7 @@ def test_index_in_child_database_is_built() -> None:
     while (view := harness.view().catalog.advance_index_build()) is not None:
         harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
         steps += 1
-    assert 6 + 1 == steps
+    assert 2 + 1 == steps
     built = view_at_path(harness.view(), "a/b")
     assert built is not None
     (index,) = built.schema.collections[1024].indexes

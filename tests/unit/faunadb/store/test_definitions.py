@@ -1,5 +1,7 @@
 """Tests for building a schema from definitions, and for numbering and building indexes."""
 
+from itertools import product
+
 import pytest
 
 from faunadb.errors import QueryError
@@ -13,9 +15,11 @@ from faunadb.model.schema import (
     Path,
     SystemCollection,
 )
-from faunadb.model.values import Fields, Value
+from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.store import index_backfill
 from faunadb.store.horizon import DAY_US
 from faunadb.store.index_backfill import STEP_BYTES_MAX
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache, parse_path, schema_version
 from faunadb.store.transaction import QueryView
 from support.store import LEADER_TERM, StoreHarness
@@ -174,8 +178,9 @@ def test_index_on_small_collection_is_built_synchronously() -> None:
     assert not harness.view().catalog.advance_index_build()
 
 
-def test_index_on_large_collection_is_built_in_steps() -> None:
+def test_index_on_large_collection_is_built_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     """Concurrent writes maintain the index during the build, so it misses nothing."""
+    monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", 100)
     harness = StoreHarness()
     coll = harness.define(1024, {"name": "Thing"})
     for first in range(1, 301, 100):
@@ -196,6 +201,38 @@ def test_index_on_large_collection_is_built_in_steps() -> None:
     names = {f"n{doc_id}": [doc_id] for doc_id in range(1, 301)}
     names |= {"moved": [5, 250], "n5": [], "n250": [], "n251": [], "n6": []}
     assert names == {name: lookup(harness, name) for name in names}
+
+
+@pytest.mark.parametrize(
+    "index",
+    [
+        {"terms": [{"field": ".a"}], "values": [{"field": ".b", "order": "desc"}]},
+        {"terms": [{"field": ".a", "mva": True}], "values": [{"field": ".b", "mva": True}]},
+        {"terms": [{"field": ".a"}], "values": [{"field": ".a"}]},
+        {"terms": [{"field": '.["a \\"b"]'}]},
+        {"values": [{"field": ".a.x"}, {"field": ".ttl"}, {"field": ".id"}]},
+    ],
+)
+def test_built_index_has_the_entries_of_one_that_writes_maintained(index: Fields) -> None:
+    """A build decodes only the indexed fields where it can, whereas a write has the document."""
+    values: list[Value] = [None, 1, 1.5, "x", [2, 1, 2], [], {"x": 3}, Time(5), [TRANSACTION_TIME]]
+    found = []
+    for is_built in (False, True):
+        harness = StoreHarness()
+        coll = harness.define(1024, {"name": "Thing", "indexes": {} if is_built else {"i": index}})
+        view, ttl = harness.view(), Time.from_micros(harness.now_us + DAY_US)
+        for doc_id, (a, b, expiry) in enumerate(product(values[:-1], values, (None, ttl))):
+            view.put(coll, doc_id, {"other": "x", "a": a, "b": b, 'a "b': a}, expiry)
+        harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
+        harness.define(1024, {"name": "Thing", "indexes": {"i": index}})
+        assert is_built == bool(build(harness))
+        harness.apply()
+        with harness.kv.read() as reader:
+            entries = mvcc.scan_newest(reader, keys.INDEXES, b"j", harness.now_us)
+            found.append([(e.prefix, e.ttl, mvcc.decode_values(e.raw, e.ts)) for e in entries])
+
+    assert len(found[0]) > 100
+    assert found[0] == found[1]
 
 
 def test_index_build_step_writes_bounded_bytes() -> None:

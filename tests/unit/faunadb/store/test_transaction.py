@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from functools import cmp_to_key
 from itertools import pairwise, product
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -17,10 +18,11 @@ from faunadb.model.schema import Bound, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Fields, Ref, Time, Value
 from faunadb.store.effects import conflicts, seal
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
+from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.keys import after, document_prefix
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, StoreHarness, collection, put_document
+from support.store import LEADER_TERM, StoreHarness, collection, delete_document, put_document
 from support.store.values import compare
 
 THING = collection(
@@ -506,6 +508,22 @@ def test_id_in_use_is_generated_again() -> None:
         harness.ids = IdSource(7)
         harness.run(create)
     assert 3 == len(set(taken))
+
+
+def test_generated_ids_skip_stored_and_buffered_documents_and_join_the_read_set() -> None:
+    harness, thing = StoreHarness(), collection()
+    for doc_id in (3, 4, 8):
+        harness.run(put_document(thing, doc_id, {}))
+    harness.run(delete_document(thing, 4))
+    candidates = iter([1, 2, 3, 4, 5, 6, 7, 8, 9, 3, 10])
+    harness.ids = Mock(generate=lambda _: next(candidates))
+    view = harness.view()
+    view.put(thing, 6, {}, None)
+
+    taken = [view.free_id(thing.id) for _ in range(6)]
+
+    assert [1, 2, 5, 7, 9, 10] == taken
+    assert {keys.document_prefix(0, thing.id, doc_id) for doc_id in taken} <= view.reads().points
 
 
 def test_generated_ids_increase_strictly() -> None:
