@@ -81,6 +81,7 @@ def run(
     """
     compiler = within_budget(program.compiler, budget)
     rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
+    rt.is_on_loop = budget.check_time is not None
     if program.read_only:
         rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"
     if context.hints:

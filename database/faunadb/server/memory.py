@@ -15,6 +15,7 @@ were half of the event loop's cost of sending it.
 
 import asyncio
 import ctypes
+import gc
 from typing import NamedTuple
 
 from faunadb.server.cgroups import Cgroups
@@ -30,6 +31,9 @@ CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
 TRIM_INTERVAL_S = 10.0
 MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
 TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot chunks
+# Garbage collector thresholds, far above the number of objects that in-flight requests hold.
+# Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
+GC_THRESHOLDS = (50_000, 20, 50)
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _OWN_CGROUPS = Cgroups()
 
@@ -69,6 +73,12 @@ def encrypted_connections_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
     """Return the maximum number of client connections when the client API uses TLS."""
     count = cgroups.memory_bytes() // 4 // TLS_CONNECTION_BYTES
     return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, count))
+
+
+def configure_collector() -> None:
+    """Make Python's garbage collector run rarely, and skip the objects that exist already."""
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def configure_malloc() -> None:

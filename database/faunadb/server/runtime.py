@@ -10,7 +10,6 @@ event at a time.
 
 import asyncio
 import contextlib
-import gc
 import hashlib
 import math
 import os
@@ -47,7 +46,7 @@ from faunadb.server.collation_check import CollationCheck
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
-from faunadb.server.memory import cache_bytes_max, worker_limits
+from faunadb.server.memory import cache_bytes_max, configure_collector, worker_limits
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.system import SystemClock, SystemRandom
@@ -56,9 +55,6 @@ from faunadb.store.changes import KeyRange
 from faunadb.store.keyspace.ports import KeyValue
 
 TRANSFER_TIMEOUT_S = 1.0
-# Garbage collector thresholds, far above the number of objects that in-flight requests hold.
-# Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
-GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
 WARM_UP_INTERVAL_S = 1.0
 REPLAY_POLL_S = 0.25
@@ -153,8 +149,7 @@ class RunningMember:
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
-        gc.freeze()  # exclude long-lived objects, such as code and schema, from collection
-        gc.set_threshold(*GC_THRESHOLDS)
+        configure_collector()
         async with asyncio.TaskGroup() as group:
             group.create_task(self.node.run_ticker())
             group.create_task(self.workers.run())

@@ -48,7 +48,7 @@ from faunadb.node.workers.protocol import (
     split_result,
 )
 from faunadb.server.log import InternalErrorLog, Logger
-from faunadb.server.memory import worker_limits
+from faunadb.server.memory import configure_collector, worker_limits
 from faunadb.server.system import SystemClock, SystemRandom
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
@@ -81,6 +81,7 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
         programs_bytes_max=_CACHE_BYTES_MAX,
     )
     worker = _Worker(data_dir, language)
+    configure_collector()
     thread = threading.Thread(target=worker.serve)
     thread.start()
     _supervise(worker, thread)

@@ -35,6 +35,15 @@ def _stored_type(rt: Runtime, text: str) -> Type:
     return parsed_type(text)
 
 
+def _field_types(rt: Runtime, definition: CollectionDefinition) -> dict[str, Type]:
+    """Return the type of each defined field. A query looks them up once for each definition."""
+    known = rt.field_types.get(definition.id)
+    if known is None or known[0] is not definition:
+        types = {field.name: _stored_type(rt, field.signature) for field in definition.fields}
+        known = rt.field_types[definition.id] = definition, types
+    return known[1]
+
+
 def check_fields(
     rt: Runtime, definition: CollectionDefinition, stored: Fields
 ) -> list[ConstraintFailure]:
@@ -43,7 +52,7 @@ def check_fields(
     """
     if not definition.fields:
         return []
-    field_types = {field.name: _stored_type(rt, field.signature) for field in definition.fields}
+    field_types = _field_types(rt, definition)
     wildcard = None if definition.wildcard is None else _stored_type(rt, definition.wildcard)
     mismatches = find_field_mismatches(rt, field_types, wildcard, stored, ())
     rt.charge(TYPE_ERROR_STEPS * len(mismatches))
@@ -77,10 +86,10 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     An explicit null is kept. An absent field of an object type is created, with its nested
     defaults.
     """
-    filled = dict(provided)
+    filled, field_types = dict(provided), _field_types(rt, definition)
     for field in definition.fields:
         field_path = (field.name,)
-        field_type = _stored_type(rt, field.signature)
+        field_type = field_types[field.name]
         if field.name not in provided and field.default is not None:
             source = f"*field:{definition.name}:{field.name}*"
             filled[field.name] = default_value(rt, field.default, source, field_path)

@@ -90,6 +90,8 @@ def find_mismatches(rt: Runtime, expected: Type, value: Any, path: Path) -> list
     Each comparison of a value with a type costs one step of the query's budget.
     """
     rt.charge(1)
+    if type(expected) is TypeName and expected.name in SCALARS and SCALARS[expected.name](value):
+        return []
     if variants := _variants(expected):
         attempts = []
         for variant in variants:

@@ -17,7 +17,6 @@ Invariants: nothing is written to the view until checks 1 to 8 have passed.
 """
 
 from functools import reduce
-from operator import attrgetter
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -44,7 +43,7 @@ from faunadb.model.times import TIME_MAX
 from faunadb.model.values import Ref, Time
 
 Fields = dict[str, Any]
-_get_path = attrgetter("path")
+_CONTAINER_TYPES = frozenset({dict, list})
 _RESERVED_EXCEPT_ID = RESERVED_FIELDS - {"id"}
 
 
@@ -87,15 +86,15 @@ def record_write(rt: Runtime) -> None:
 
 def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
     """Implement `Coll.create(data)`. With `raw` (`createData`), every key is a user field."""
-    actions = ("create_with_id", "create") if not raw and "id" in data else ("create",)
-    for action in actions:
-        check_write_allowed(rt, "createData" if raw else "create", action, coll)
+    has_id = not raw and "id" in data
+    if has_id:
+        check_write_allowed(rt, "create", "create_with_id", coll)
+    check_write_allowed(rt, "createData" if raw else "create", "create", coll)
     definition = writable_collection(rt, coll)
     subject = f"document in collection `{definition.name}`"
-    doc_id: int | None = None
-    if not raw:
+    if definition.computed_fields and not raw:
         reject_computed_fields(definition, data, "create", subject)
-        doc_id = explicit_id(rt, data, subject)
+    doc_id = explicit_id(rt, data, subject) if has_id else None
     provided, ttl = split_ttl(rt, definition, data, raw=raw)
     doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
     if doc_id is not None:
@@ -106,14 +105,8 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
         delete_secrets(rt, Ref(coll, doc_id), is_new=True)
     if not raw:
         reject_reserved_fields(data, _RESERVED_EXCEPT_ID, "create", subject)
-    put(
-        rt,
-        definition,
-        doc,
-        apply_defaults(rt, definition, provided, "create", subject),
-        ttl,
-        "create",
-    )
+    fields = apply_defaults(rt, definition, provided, "create", subject)
+    put(rt, definition, doc, fields, ttl, ("create", subject))
     return doc
 
 
@@ -194,6 +187,8 @@ def apply_defaults(
     rt: Runtime, definition: CollectionDefinition, provided: Fields, action: str, subject: str
 ) -> Fields:
     """Return the fields with their defaults. A failing default is reported as a failed write."""
+    if not definition.fields:
+        return provided
     try:
         return with_defaults(rt, definition, provided)
     except QueryError as error:
@@ -237,7 +232,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     updated = authorize_update(rt, document, stored, ttl)
     if not raw:
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
-    put(rt, definition, updated, stored, ttl, "update")
+    put(rt, definition, updated, stored, ttl, ("update", subject))
     return _write_result(doc, updated)
 
 
@@ -251,14 +246,8 @@ def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
     updated = authorize_update(rt, document, without_nulls(provided), ttl)
     if not raw:
         reject_reserved_fields(data, RESERVED_FIELDS, "update", subject)
-    put(
-        rt,
-        definition,
-        updated,
-        apply_defaults(rt, definition, provided, "update", subject),
-        ttl,
-        "update",
-    )
+    fields = apply_defaults(rt, definition, provided, "update", subject)
+    put(rt, definition, updated, fields, ttl, ("update", subject))
     return _write_result(doc, updated)
 
 
@@ -309,21 +298,21 @@ def put(
     doc: Doc,
     fields: Fields,
     ttl: Any,
-    action: str,
+    description: tuple[str, str],
 ) -> None:
-    """Write a version after checking field types. Then enforce unique and check constraints."""
-    subject = (
-        f"document in collection `{definition.name}`"
-        if action == "create"
-        else describe_document(definition, doc)
-    )
+    """Write a version after checking field types. Then enforce unique and check constraints.
+
+    `description` is the action and its subject, for error messages.
+    """
+    action, subject = description
     failures = check_fields(rt, definition, fields)
     if ttl is not None and type(ttl) is not Time:
         failures.append(((("ttl",),), f"Expected Time | Null, provided {provided_type(ttl)}"))
     if failures:
         raise constraint_error(action, subject, failures)
     stored = without_nulls(fields)
-    rt.charge(ENTRY_STEPS * _extra_mva_entries(definition, stored))
+    if not _CONTAINER_TYPES.isdisjoint(map(type, stored.values())):
+        rt.charge(ENTRY_STEPS * _extra_mva_entries(definition, stored))
     rt.view.put(definition, doc.id, stored, ttl)
     record_write(rt)
     doc.version = Document(definition.id, doc.id, None, stored, ttl)
@@ -339,7 +328,7 @@ def _extra_mva_entries(definition: CollectionDefinition, stored: Any) -> int:
     found = 0
     for index in definition.indexes:
         count = 1
-        for path in (*index.terms, *map(_get_path, index.values)):
+        for path in index.paths:
             if path.mva and type(items := reduce(_child_value, path.parts, stored)) is list:
                 count *= len(items) or 1
         found += count - 1

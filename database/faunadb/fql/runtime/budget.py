@@ -26,6 +26,10 @@ WRITE_STEPS = 20
 ENTRY_STEPS = 20  # Each entry of a document that has many entries in one index.
 TYPE_ERROR_STEPS = 20  # Reporting one field type error in the response and its summary.
 STEPS_IN_WORKER = 100_000_000
+# A loop over an array leaves the event loop early if, going by this many elements, it needs this
+# multiple of the remaining steps.
+FORECAST_ELEMENTS = 8
+FORECAST_MARGIN = 1.5
 
 
 class OverBudget(Exception):

@@ -436,7 +436,10 @@ class Runtime(msgspec.Struct, eq=False):
     own_writes: int = 0
     # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
     past_snapshot: ReadTime | None = None
+    is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     in_predicate: bool = False  # True while a role predicate runs.
+    # The cache of `documents.field_types`, by collection ID.
+    field_types: dict[int, tuple[CollectionDefinition, dict[str, Any]]] = {}
     has_secrets: bool | None = None  # The cache of `identities`.
 
     def __post_init__(self) -> None:

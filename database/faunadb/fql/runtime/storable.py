@@ -17,6 +17,7 @@ from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, r
 _SCALAR_TYPES = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime}
 )
+_UNCHANGED_TYPES = _SCALAR_TYPES - {type(None), str}
 _NULL_OR_CONTAINER_TYPES = frozenset({type(None), dict, list})
 Path = tuple[str | int, ...]
 
@@ -56,10 +57,11 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
         rt.charge(1 + (len(value) >> 2))
         fields = {}
         for key, item in value.items():
-            if keep_nulls or item is not None:
-                fields[replace_surrogates(key)] = to_stored(
-                    rt, item, (*path, key), keep_nulls=keep_nulls
-                )
+            name, kind = key if key.isascii() else replace_surrogates(key), type(item)
+            if kind in _UNCHANGED_TYPES or (kind is str and len(item) <= 64 and item.isascii()):
+                fields[name] = item
+            elif keep_nulls or item is not None:
+                fields[name] = to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
         return fields
     if kind is list:
         rt.charge(1 + (len(value) >> 2))

@@ -6,10 +6,11 @@ of `order`.
 Note: methods that search for an element use `structurally_equal`, which differs from `==`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from faunadb.fql.executor.sets import ArraySet, distinct, ordered
+from faunadb.fql.runtime.budget import FORECAST_ELEMENTS, FORECAST_MARGIN, OverBudget
 from faunadb.fql.runtime.calls import call_value, predicate_result
 from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import debug, type_name
@@ -211,8 +212,28 @@ def fold_right(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
 @method("Array#", "forEach", "(callback/fn: (A => Any)) => Null")
 def for_each(rt: Runtime, this: Items, callback: Any) -> None:
     """Call `callback` on each element for its side effects and return null."""
-    for item in this:
+    for item in _with_forecast(rt, this):
         call_value(rt, callback, (item,))
+
+
+def _with_forecast(rt: Runtime, items: Items) -> Iterable[Any]:
+    """Return `items`, but move the query to a worker if the first few show that it must go there.
+
+    The worker begins anew, so all work until the budget runs out would be done twice.
+    """
+    if not rt.is_on_loop or len(items) <= 2 * FORECAST_ELEMENTS:
+        return items
+
+    def elements() -> Iterator[Any]:
+        yield items[0]  # The first call may fill caches, so it is not typical.
+        before = rt.steps_left
+        yield from items[1 : FORECAST_ELEMENTS + 1]
+        rest = items[FORECAST_ELEMENTS + 1 :]
+        if (before - rt.steps_left) * len(rest) > FORECAST_MARGIN * FORECAST_ELEMENTS * before:
+            raise OverBudget
+        yield from rest
+
+    return elements()
 
 
 def _check_index(index: int | None, items: Items) -> None:
@@ -305,7 +326,7 @@ def non_empty(rt: Runtime, this: Items) -> bool:
 @method("Array#", "map", "(mapper: (A => B)) => Array<B>")
 def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
     """Return the results of applying `mapper` to each element."""
-    return [call_value(rt, mapper, (item,)) for item in this]
+    return [call_value(rt, mapper, (item,)) for item in _with_forecast(rt, this)]
 
 
 def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any, bool], ...]:

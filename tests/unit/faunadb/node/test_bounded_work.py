@@ -7,10 +7,12 @@ each key, as a read from the disk would.
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 
 from faunadb.fql import compile as compile_module
+from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node import member as member_module
@@ -24,6 +26,7 @@ from faunadb.store.buffer import DEAD_RUN_KEYS_MIN
 from faunadb.store.effects import PART_PAIRS_MAX
 from faunadb.store.index_backfill import STEP_VISITED_MAX
 from faunadb.store.overlay import Overlay
+from faunadb.store.transaction import QueryView
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses, value
@@ -233,6 +236,23 @@ def test_index_build_passes_dead_documents_in_bounded_steps(queue: Host) -> None
         assert store(queue).visited - before <= STEP_VISITED_MAX + 200
 
     assert 200 == run(queue, "Job.byM().count()")
+
+
+@pytest.mark.parametrize("method", ["forEach", "map"])
+def test_long_loop_over_array_moves_to_worker_after_few_elements(
+    method: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, put = start(), create_autospec(QueryView.put, side_effect=QueryView.put)
+    monkeypatch.setattr(QueryView, "put", put)
+    text = "Array.sequence(0, %d)." + method + "(n => Job.create({n: n}).n)"
+
+    outcomes = leader.submit(query(text % 1000))
+    leader.cluster.pump()
+
+    assert 1 + FORECAST_ELEMENTS == put.call_count
+    assert (list(range(1000)) if method == "map" else None) == finish(leader, outcomes)
+    assert (list(range(100)) if method == "map" else None) == leader.data(text % 100)
+    assert 1100 == run(leader, "Job.all().count()")
 
 
 def test_query_that_waits_for_disk_moves_to_worker() -> None:
