@@ -47,6 +47,7 @@ from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
 SORT_BATCH = 256  # The elements that a sort reads before it discards those that it does not need.
+_BY_VALUE = ((None, False),)  # The orderings of `order()` without arguments.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -450,7 +451,9 @@ class OrderSet(SetValue):
             yield items[offset], offset + 1
 
     def reverse(self) -> SetValue:
-        flipped = tuple((function, not descending) for function, descending in self.orderings)
+        flipped = tuple(
+            (function, not descending) for function, descending in self.orderings or _BY_VALUE
+        )
         return replace(self, orderings=flipped)
 
 
@@ -649,7 +652,7 @@ def ordered(
     Without orderings, sort by the values themselves. With `keep`, which must be positive, memory
     does not grow with the number of items.
     """
-    orderings = (orderings or ((None, False),))[::-1]  # The most significant one is applied last.
+    orderings = (orderings or _BY_VALUE)[::-1]  # The most significant one is applied last.
     rows: list[tuple[Any, ...]] = []  # The sort keys of an item, followed by the item.
 
     def sort_and_trim() -> None:
