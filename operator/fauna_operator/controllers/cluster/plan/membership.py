@@ -192,7 +192,7 @@ def remove_surplus_learner(view: View) -> Outcome:
     replacements = set[int]()
     if len(configuration.voters) <= spec.voters and spec.self_healing.enabled:
         replacement = _replacement_learner(view) if view.lost_voters else None
-        replacements = {replacement.id} if replacement is not None else set()
+        replacements = {replacement.id} if replacement is not None else _standby_learners(view)
     if not replacements and view.successor and len(configuration.voters) <= spec.voters:
         replacements = {view.successor.id}
     missing = max(0, spec.voters - len(configuration.voters))
@@ -209,6 +209,18 @@ def remove_surplus_learner(view: View) -> Outcome:
         ),
     )
     return drain_and_remove(view, victim.id)
+
+
+def _standby_learners(view: View) -> set[int]:
+    """Return the learners that replace a voter which is neither known to be lost nor back.
+
+    The evidence of a loss can lapse, for example each time that Kubernetes restarts a corrupt
+    member. Removing the replacement then would discard everything that it has copied.
+    """
+    absent = {peer.id for peer in view.configuration.voters if not view.in_contact(peer.id)}
+    absent.discard(view.observed.leader.member_id if view.observed.leader else 0)
+    pvcs = (view.observed.pvc(peer.id) for peer in view.configuration.learners)
+    return {pvc.member_id for pvc in pvcs if pvc is not None and pvc.replaces in absent}
 
 
 def scale_voters(view: View) -> Outcome:

@@ -301,6 +301,14 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
+- name: replacement is kept while the corrupt member restarts
+  identity: {nextMemberID: 5}
+  pvcs: [1, 2, 3, {member_id: 4, replaces: 2}]
+  pods: [1, {member_id: 2, ready: false}, 3, 4]
+  voters: [1, 2, 3]
+  learners: [4]
+  unreachable: [2]
+  actions: []
 - name: replacement is removed when self-healing gets disabled
   spec: {selfHealing: {enabled: false}}
   identity: {nextMemberID: 5}
