@@ -41,7 +41,7 @@ _STREAM_BYTES = 2048  # the memory of an open stream, apart from its request
 _WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
 _STREAM_ID_MAX = 2**31 - 1
 _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
-_HOLD_REQUESTS_FACTOR = 4  # raises the limit of concurrent requests, which pile up in that time
+_HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
 
 _Fields = tuple[tuple[bytes, bytes], ...]
 
@@ -120,6 +120,7 @@ class Http2:
         self._closed = self._goaway_sent = False
         self._holding = False  # no output is written until GOAWAY has been sent
         self._requests_max = self._limits.requests_per_connection_max
+        self._settings_unacknowledged = 1
         self._paused = False
         self._flush_scheduled = False
         self._connected_s = self._idle_since_s = self._progress_s = state.now_s()
@@ -301,6 +302,9 @@ class Http2:
         else:
             self._close()
 
+    def _on_settings_acknowledged(self, _event: ngh2.SettingsAcknowledged) -> None:
+        self._settings_unacknowledged -= 1
+
     def _on_connection_closed(self, _event: ngh2.ConnectionClosed) -> None:
         self._close()
 
@@ -456,20 +460,28 @@ class Http2:
         Node.js fails a request that it has queued but not sent when it reads GOAWAY, and the
         JavaScript driver does not retry it. Responses cause new requests, so the client gets time
         to act on the earlier responses, and reads the later ones only after GOAWAY. It also queues
-        the requests that exceed the limit of concurrent streams, so that limit is raised.
+        the requests that exceed the limit of concurrent streams, so that limit is raised. The hold
+        is extended until the client has acknowledged the new limit, and has thus sent its queue.
         """
         if self._closed or self._goaway_sent:
             return
         if not self._holding:
-            self._requests_max *= _HOLD_REQUESTS_FACTOR
+            self._requests_max = max(self._requests_max, self._limits.requests_in_flight_max)
+            self._settings_unacknowledged += 1
             with suppress(ngh2.NGH2Error):
                 self._session.update_settings({Setting.MAX_CONCURRENT_STREAMS: self._requests_max})
             self._serialize()
             self._write()
             self._holding = not self._closed
             self._schedule_flush()
-            self._loop.call_later(_HOLD_S, self._send_goaway)
+            self._loop.call_later(_HOLD_S, self._end_hold, 1)
         if self._state.draining:  # the process is about to exit
+            self._send_goaway()
+
+    def _end_hold(self, holds: int) -> None:
+        if self._settings_unacknowledged and holds < _HOLDS_MAX and self._holding:
+            self._loop.call_later(_HOLD_S, self._end_hold, holds + 1)
+        else:
             self._send_goaway()
 
     def _send_goaway(self) -> None:
@@ -551,6 +563,7 @@ class Http2:
         ngh2.DataReceived: _on_data,
         ngh2.TrailersReceived: _on_trailers,
         ngh2.StreamClosed: _on_stream_closed,
+        ngh2.SettingsAcknowledged: _on_settings_acknowledged,
         ngh2.GoAwayReceived: _on_goaway,
         ngh2.ConnectionClosed: _on_connection_closed,
     }

@@ -62,6 +62,30 @@ def short_hold(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http2, "_HOLD_S", 0.0)
 
 
+async def holds(count: int) -> None:
+    """Wait until `count` holds have ended. Each lasts one iteration of the event loop."""
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+def test_hold_lasts_until_the_client_has_seen_the_raised_limit() -> None:
+    """Until then, a busy client still has requests in its queue, which GOAWAY would fail."""
+
+    async def main() -> None:
+        connection = Connection()
+        connection.state.closing = True
+        connection.request()
+        await holds(4)
+        assert [] == connection.frames()
+
+        connection.client.receive_data(connection.output)
+        connection.server.feed(connection.client.data_to_send())
+        await holds(2)
+        assert ["GoAway", "Headers"] == connection.frames()
+
+    asyncio.run(main())
+
+
 def test_responses_are_held_back_until_goaway_has_been_sent() -> None:
     """Meanwhile the client may exceed the usual limit, so that it does not queue requests."""
 
@@ -70,14 +94,14 @@ def test_responses_are_held_back_until_goaway_has_been_sent() -> None:
         connection.state.closing = True
         connection.request()
         connection.client.receive_data(connection.output)
-        for _ in range(3):
+        for _ in range(30):
             connection.request()
         assert [] == connection.frames()
 
-        await asyncio.sleep(0.01)
+        await holds(3)
         connection.request()
         await asyncio.sleep(0)
-        assert ["GoAway", *5 * ["Headers"]] == connection.frames()
+        assert ["GoAway", *32 * ["Headers"]] == connection.frames()
 
     asyncio.run(main())
 
@@ -106,7 +130,7 @@ def test_old_connection_receives_goaway() -> None:
         connection = Connection(Limits(connection_age_s=60))
         for connection.now_s in (59, 61):
             connection.request()
-            await asyncio.sleep(0.01)
+            await holds(20)
 
         assert ["Headers", "GoAway", "Headers"] == connection.frames()
 
