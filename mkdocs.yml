@@ -88,12 +88,16 @@ nav:
   - Runbooks:
       - runbooks/FaunaBackupNotVerified.md
       - runbooks/FaunaTLSNotReady.md
+      - runbooks/FaunaCAExpiring.md
+      - runbooks/FaunaCARotationStalled.md
+      - runbooks/FaunaCASwitchApproaching.md
       - runbooks/FaunaClusterAtRisk.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
       - runbooks/FaunaClusterTimeOffset.md
       - runbooks/FaunaClusterUnavailable.md
       - runbooks/FaunaMemberBehind.md
+      - runbooks/FaunaMemberCertificateExpiring.md
       - runbooks/FaunaMemberClockSkew.md
       - runbooks/FaunaMemberCollationMismatch.md
       - runbooks/FaunaMemberDiskFull.md

@@ -637,6 +637,39 @@ spec:
                         maxLength: 39
                         pattern: ^((0|[1-9][0-9]*)([.](0|[1-9][0-9]*)){3}|[0-9a-fA-F]{0,4}(:[0-9a-fA-F]{0,4})+)$
                         anyOf: [{format: ipv4}, {format: ipv6}]
+                    caRotation:
+                      description: >-
+                        The replacement of the cluster's own CA. The operator starts it 60 days
+                        plus `publishPeriod` before the CA expires, or when you request it.
+                      type: object
+                      default: {}
+                      properties:
+                        publishPeriod:
+                          description: >-
+                            How long the new CA is published before members use it, in mode
+                            `SelfSigned`. Every client must restart or reload the CA in this
+                            period. The default is 90 days, and the maximum is five years.
+                          type: string
+                          default: 2160h
+                          maxLength: 20
+                          pattern: ^([0-9]{1,6}[hms])+$
+                          x-kubernetes-validations:
+                            - rule: duration(self) <= duration('43800h')
+                              message: publishPeriod must be at most 43800h
+                        requestedAt:
+                          description: >-
+                            Set this to a new value, such as the current time, to start a rotation.
+                            `kubectl fauna rotate-ca` sets it.
+                          type: string
+                          default: ''
+                          maxLength: 64
+                        immediate:
+                          description: >-
+                            Skip `publishPeriod` in a requested rotation, as after a leak of the
+                            CA's key. Clients fail until they load the new CA. Automatic rotations
+                            ignore this field.
+                          type: boolean
+                          default: false
                 selfHealing:
                   description: Automatic replacement of members whose data is lost.
                   type: object
@@ -1642,6 +1675,46 @@ spec:
                     blockedBy:
                       description: What the operation is waiting for, if anything.
                       type: string
+                tls:
+                  description: The cluster's own CA and the certificates that it signs.
+                  type: object
+                  properties:
+                    caFingerprint:
+                      description: The SHA-256 fingerprint of the CA that signs new certificates.
+                      type: string
+                    caExpiresAt:
+                      description: When that CA expires.
+                      type: string
+                      format: date-time
+                    certificatesExpireAt:
+                      description: When the first of the certificates in the members' Secrets expires.
+                      type: string
+                      format: date-time
+                    observedRequest:
+                      description: The last `spec.tls.caRotation.requestedAt` that was acted on.
+                      type: string
+                    rotation:
+                      description: The CA rotation in progress. It is absent if there is none.
+                      type: object
+                      properties:
+                        phase:
+                          description: >-
+                            `Trusting` adds the new CA, `Reissuing` replaces the certificates, and
+                            `Dropping` removes the old CA.
+                          type: string
+                        newCAFingerprint:
+                          description: The SHA-256 fingerprint of the new CA.
+                          type: string
+                        switchAt:
+                          description: >-
+                            The time from which members may use the new CA. Clients must have loaded
+                            it by then. It is set once the new CA is published.
+                          type: string
+                          format: date-time
+                        waitingFor:
+                          description: The pods, Secrets and ConfigMaps that this phase waits for.
+                          type: array
+                          items: {type: string}
                 volumeSize:
                   description: >-
                     The largest size that a member's PVC requests. After automatic growth, it

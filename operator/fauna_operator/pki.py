@@ -4,13 +4,18 @@ Each cluster has its own CA, which signs the certificates of its members, its ba
 operator. Every certificate carries the cluster ID as a URI subject alternative name (SAN), so that
 different clusters cannot connect to each other. A member's certificate also carries its DNS names.
 Times are Unix timestamps in seconds.
+
+The Secret `{cluster}-ca` holds the signing CA in `tls.crt` and `tls.key`. During a rotation it also
+holds `next.crt` and `next.key`, or `previous.crt`, and the rotation's state.
 """
 
 import ssl
 import tempfile
+from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
+from typing import assert_never
 
 import msgspec
 from cryptography import x509
@@ -19,7 +24,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from fauna_operator.model import Certificate
+from fauna_operator.model import Authorities, Certificate, RotateCa
+from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
 
 CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 90
@@ -36,7 +42,10 @@ class KeyPair(msgspec.Struct, frozen=True):
 def create_ca(cluster: str, now: float) -> KeyPair:
     """Create a self-signed CA that cannot sign intermediate CAs."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{cluster} fauna CA")])
+    key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    # The name is unique, because some clients select a CA from a bundle by its name alone.
+    common_name = f"{cluster} fauna CA {key_id.digest[:4].hex()}"
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
     start = datetime.fromtimestamp(now, UTC)
     usage = _usage(sign_certificates=True)
     certificate = (
@@ -49,7 +58,7 @@ def create_ca(cluster: str, now: float) -> KeyPair:
         .not_valid_after(start + timedelta(days=CA_VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(key_id, critical=False)
         .sign(key, hashes.SHA256())
     )
     return _pair(certificate, key)
@@ -63,7 +72,7 @@ def issue(
     `names` are DNS names and IP addresses. Without any, it is for client authentication only.
     `role` restricts the admin API calls that its holder may make, and "" allows all of them.
     """
-    signer = x509.load_pem_x509_certificate(ca.certificate)
+    issuer = x509.load_pem_x509_certificate(ca.certificate)
     signer_key = serialization.load_pem_private_key(ca.key, password=None)
     assert isinstance(signer_key, ec.EllipticCurvePrivateKey), "create_ca generates P-256 keys"
     key = ec.generate_private_key(ec.SECP256R1())
@@ -79,7 +88,7 @@ def issue(
     certificate = (
         x509.CertificateBuilder()
         .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]))
-        .issuer_name(signer.subject)
+        .issuer_name(issuer.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(start - BACKDATED)
@@ -97,24 +106,102 @@ def issue(
     return _pair(certificate, key)
 
 
-def fingerprint(certificate: bytes) -> str:
-    """Return the SHA-256 fingerprint of a PEM certificate as 64 hex digits."""
-    return x509.load_pem_x509_certificate(certificate).fingerprint(hashes.SHA256()).hex()
+def fingerprints(pem: bytes) -> tuple[str, ...]:
+    """Return the SHA-256 fingerprint of each certificate in hex, or () if `pem` is unreadable."""
+    try:
+        return tuple(map(_fingerprint, x509.load_pem_x509_certificates(pem)))
+    except ValueError:
+        return ()
+
+
+def signer(ca_secret: Mapping[str, bytes]) -> KeyPair:
+    """Return the CA that signs new certificates, given the data of the CA Secret."""
+    return KeyPair(ca_secret["tls.crt"], ca_secret["tls.key"])
+
+
+def bundle(ca_secret: Mapping[str, bytes]) -> bytes:
+    """Return the certificates of the CAs to trust, the old one first."""
+    return b"".join(ca_secret.get(key, b"") for key in ("previous.crt", "tls.crt", "next.crt"))
+
+
+def authorities(ca_secret: Mapping[str, bytes], resource_version: str = "") -> Authorities | None:
+    """Parse the data of the CA Secret. Returns None if it holds no readable CA."""
+    try:
+        current = x509.load_pem_x509_certificate(signer(ca_secret).certificate)
+        return Authorities(
+            signer=_fingerprint(current),
+            not_after=current.not_valid_after_utc.timestamp(),
+            trusted=tuple(map(_fingerprint, x509.load_pem_x509_certificates(bundle(ca_secret)))),
+            pem=bundle(ca_secret).decode(),
+            phase=ca_secret.get("phase", b"").decode(),
+            request=ca_secret.get("request", b"").decode(),
+            requested="requested" in ca_secret,
+            published_at=float(ca_secret.get("published-at", 0)),
+            resource_version=resource_version,
+        )
+    except (KeyError, ValueError):
+        return None
+
+
+def rotation_changes(
+    ca_secret: Mapping[str, bytes], action: RotateCa, *, cluster: str, request: str, now: float
+) -> dict[str, bytes | None]:
+    """Return the entries of the CA Secret that a step changes. None removes an entry."""
+    match action.step:
+        case "begin":
+            new = create_ca(cluster, now)
+            return {
+                "phase": TRUSTING.encode(),
+                "next.crt": new.certificate,
+                "next.key": new.key,
+                "previous.crt": None,
+                "published-at": None,
+                "request": request.encode() or None,
+                "requested": b"true" if action.requested else None,
+            }
+        case "publish":
+            return {"published-at": str(int(now)).encode()}
+        case "switch":
+            return {
+                "phase": REISSUING.encode(),
+                "previous.crt": ca_secret["tls.crt"],
+                "tls.crt": ca_secret["next.crt"],
+                "tls.key": ca_secret["next.key"],
+                "next.crt": None,
+                "next.key": None,
+            }
+        case "drop":
+            return {"phase": DROPPING.encode(), "previous.crt": None}
+        case "finish":
+            return {"phase": None, "published-at": None, "requested": None}
+        case _:
+            assert_never(action.step)
 
 
 def inspect(pem: bytes, ca: bytes) -> Certificate:
-    """Parse a stored certificate and its CA. Raises `ValueError` if either is not valid PEM."""
+    """Parse a stored certificate and its CAs. Raises `ValueError` if either is not valid PEM."""
     certificate = x509.load_pem_x509_certificate(pem)
     extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     hosts = extension.value.get_values_for_type(x509.DNSName)
     addresses = extension.value.get_values_for_type(x509.IPAddress)
     uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
+    trusted = {_fingerprint(each): each for each in x509.load_pem_x509_certificates(ca)}
     return Certificate(
         cluster_id=uris[0].rpartition("/")[2] if uris else "",
         hosts=(*hosts, *map(str, addresses)),
         not_after=certificate.not_valid_after_utc.timestamp(),
-        ca_fingerprint=fingerprint(ca),
+        fingerprint=_fingerprint(certificate),
+        issuer=next((key for key, each in trusted.items() if _signed(certificate, each)), ""),
+        trusted=tuple(trusted),
     )
+
+
+def stored_certificate(secret: Mapping[str, bytes]) -> Certificate | None:
+    """Parse the data of a certificate's Secret. Returns None if it is incomplete or unreadable."""
+    try:
+        return inspect(secret["tls.crt"], secret["ca.crt"])
+    except (KeyError, ValueError):
+        return None
 
 
 def key_pair_error(pair: KeyPair, now: float) -> str:
@@ -145,6 +232,19 @@ def client_context(ca: bytes, client: KeyPair) -> ssl.SSLContext:
         path.write_bytes(client.certificate + client.key)
         context.load_cert_chain(path)
     return context
+
+
+def _fingerprint(certificate: x509.Certificate) -> str:
+    return certificate.fingerprint(hashes.SHA256()).hex()
+
+
+def _signed(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
+    """Return whether `certificate` names the key of `ca`. The signature is not verified."""
+    key_id = x509.SubjectKeyIdentifier.from_public_key(ca.public_key()).digest
+    return any(
+        isinstance(each.value, x509.AuthorityKeyIdentifier) and each.value.key_identifier == key_id
+        for each in certificate.extensions
+    )
 
 
 def _alternative_name(host: str) -> x509.GeneralName:

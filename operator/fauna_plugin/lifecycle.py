@@ -1,4 +1,4 @@
-"""The commands that hibernate and restart a cluster, replace its members and delete its volumes.
+"""The commands that hibernate and restart a cluster, and replace its members, volumes and CA.
 
 Except for `destroy` and `keep-volume`, each command only sets a field of the spec and then follows
 the status. Interrupting it does not cancel the operation.
@@ -17,6 +17,7 @@ from fauna_plugin.waiting import wait_with_progress
 
 CLUSTER = "faunaclusters.fauna.dev"
 QUARANTINED = "fauna.dev/quarantined"
+ROTATION_POLL_S = 1.0
 
 _no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exit without waiting.")
 
@@ -54,8 +55,63 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     unavailable while it restarts.
     """
     require_awake(_unpaused(kubectl, name))
-    _set_spec(kubectl, name, {"restartedAt": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())})
+    _set_spec(kubectl, name, {"restartedAt": _now()})
     _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+
+@click.command("rotate-ca")
+@click.argument("name")
+@click.option(
+    "--immediate",
+    is_flag=True,
+    help="Skip the publish period, as after a leak. Clients fail until they load the new CA.",
+)
+@_no_wait
+@click.pass_obj
+def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) -> None:
+    """Replace the certificate authority of cluster NAME. Sets spec.tls.caRotation.
+
+    The command waits until the rotation is complete, or until only the publish period remains, in
+    which clients must load the new CA.
+    """
+    require_awake(_unpaused(kubectl, name))
+    request = _now()
+    rotation = {"requestedAt": request, "immediate": immediate}
+    _set_spec(kubectl, name, {"tls": {"caRotation": rotation}})
+    click.echo(f"{name}: requested a CA rotation")
+    shown = ""
+    while not no_wait:
+        cluster = kubectl.get(CLUSTER, name)
+        if cluster["spec"].get("paused") or cluster["spec"].get("hibernated"):
+            raise Refused(f"{name} is paused or hibernated; the rotation continues when it resumes")
+        line, is_done = rotation_progress(cluster, request)
+        if line != shown:
+            click.echo(f"{name}: {line}")
+        if is_done:
+            return
+        shown = line
+        time.sleep(ROTATION_POLL_S)
+
+
+def _now() -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+def rotation_progress(cluster: Object, request: str) -> tuple[str, bool]:
+    """Return a description of the requested CA rotation, and whether to stop waiting."""
+    tls = (cluster.get("status") or {}).get("tls", {})
+    rotation = tls.get("rotation")
+    if cluster["spec"].get("tls", {}).get("caRotation", {}).get("requestedAt") != request:
+        raise Refused("spec.tls.caRotation.requestedAt was changed again; see status.tls")
+    if tls.get("observedRequest") != request:
+        return f"waiting for the operator ({output.progress(cluster)})", False
+    if rotation is None:
+        return f"the CA is replaced; the new one expires at {tls['caExpiresAt']}", True
+    if waiting := rotation.get("waitingFor"):
+        return f"{rotation['phase']}: waiting for {', '.join(waiting)}", False
+    if (switch := rotation.get("switchAt")) and switch > _now():
+        return f"the new CA is published; restart every client before {switch}", True
+    return rotation["phase"], False
 
 
 @click.command()
@@ -171,6 +227,7 @@ COMMANDS = (
     hibernate,
     resume,
     restart,
+    rotate_ca,
     replace,
     set_storage_class,
     maintenance,

@@ -7,6 +7,7 @@ same cluster is harmless.
 import csv
 import importlib.util
 import itertools
+import ssl
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -16,7 +17,6 @@ from fauna import fql
 from fauna.client import Client
 from fauna.http.httpx_client import HTTPXClient
 
-from devcluster.deploy import trusting
 from devcluster.progress import stage
 
 BATCH = 100
@@ -58,7 +58,9 @@ def airports() -> list[dict[str, Any]]:
 
 def show(endpoint: str, secret: str, ca_file: str | None) -> None:
     """Load the airports and print three queries with their results."""
-    with httpx.Client(timeout=SECONDS_MAX, trust_env=False, verify=trusting(ca_file)) as http:
+    with httpx.Client(
+        timeout=SECONDS_MAX, trust_env=False, verify=ssl.create_default_context(cafile=ca_file)
+    ) as http:
         client = Client(
             endpoint=endpoint,
             secret=secret,

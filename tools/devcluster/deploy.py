@@ -229,12 +229,12 @@ def trusting(ca_file: str | None) -> ssl.SSLContext:
     return context
 
 
-def responds(host: str, port: int, ca_file: str | None) -> bool:
+def responds(host: str, port: int, ca_file: str | None, timeout_s: float = 2) -> bool:
     """Return whether a member responds. A published port accepts connections even without one."""
     connection = (
-        http.client.HTTPSConnection(host, port, timeout=2, context=trusting(ca_file))
+        http.client.HTTPSConnection(host, port, timeout=timeout_s, context=trusting(ca_file))
         if ca_file
-        else http.client.HTTPConnection(host, port, timeout=2)
+        else http.client.HTTPConnection(host, port, timeout=timeout_s)
     )
     try:
         connection.request("GET", "/ping")

@@ -38,6 +38,34 @@ groups:
         annotations:
           summary: 'The TLS certificates of {{ $labels.namespace }}/{{ $labels.name }} are not ready'
           runbook_url: RUNBOOKS/FaunaTLSNotReady.md
+      - alert: FaunaCAExpiring
+        expr: 'fauna_cluster_ca_expiry_timestamp_seconds - time() < 30 * 86400'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The CA of {{ $labels.namespace }}/{{ $labels.name }} expires in less than 30 days'
+          runbook_url: RUNBOOKS/FaunaCAExpiring.md
+      - alert: FaunaCASwitchApproaching
+        expr: 'fauna_cluster_ca_switch_timestamp_seconds - time() < 14 * 86400 and fauna_cluster_ca_switch_timestamp_seconds > time()'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Clients of {{ $labels.namespace }}/{{ $labels.name }} must load its new CA within 14 days'
+          runbook_url: RUNBOOKS/FaunaCASwitchApproaching.md
+      - alert: FaunaCARotationStalled
+        expr: 'fauna_cluster_ca_rotation_waiting > 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The CA rotation of {{ $labels.namespace }}/{{ $labels.name }} is stalled in phase {{ $labels.phase }}'
+          runbook_url: RUNBOOKS/FaunaCARotationStalled.md
+      - alert: FaunaMemberCertificateExpiring
+        expr: 'faunadb_certificate_expiry_timestamp_seconds{use="member"} - time() < 21 * 86400'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate that {{ $labels.namespace }}/{{ $labels.pod }} has loaded expires in less than 21 days'
+          runbook_url: RUNBOOKS/FaunaMemberCertificateExpiring.md
       - alert: FaunaBackupNotVerified
         expr: 'time() - fauna_backup_last_verified_timestamp_seconds > 172800 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
         for: 10m

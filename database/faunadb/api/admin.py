@@ -8,7 +8,6 @@ enforces the requirement on every other path, including unknown ones.
 """
 
 import asyncio
-import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from time import monotonic
@@ -19,7 +18,7 @@ from aiohttp import web
 
 from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
-from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, ServerTls
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
 from faunadb.node.admin.models import (
     AdminError,
@@ -76,7 +75,7 @@ class AdminServer:
         self._listener: HttpListener | None = None
         self._scraping = asyncio.Lock()
 
-    async def start(self, host: str, port: int, context: ssl.SSLContext) -> int:
+    async def start(self, host: str, port: int, context: ServerTls) -> int:
         """Start listening and return the bound port. Raises OSError."""
         app = web.Application(middlewares=[self._guard], client_max_size=BODY_BYTES_MAX)
         app.router.add_get("/cluster", self._cluster, allow_head=False)

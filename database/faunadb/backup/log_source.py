@@ -11,7 +11,7 @@ to use the same admin port as the first configured address.
 
 import asyncio
 import json
-import time
+import ssl
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
@@ -22,14 +22,13 @@ import aiohttp
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
-from faunadb.net.tls import client_context, split_name
+from faunadb.net.tls import RenewingContext, split_name
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
 
 SURVEY_TIMEOUT_S = 3.0
 READ_TIMEOUT_S = 30.0  # between two chunks of a response
-SESSION_LIFETIME_S = 600.0  # a new session reloads the certificates, which may be renewed
 NEAR_ENTRIES = 1000  # a follower at most this far behind is preferred to the leader
 _CHUNK_BYTES = 256 * 1024
 _GONE = 410
@@ -93,7 +92,8 @@ class LogSource:
         self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._session: aiohttp.ClientSession | None = None
-        self._renew_s = 0.0
+        self._tls: RenewingContext | None = None
+        self._context: ssl.SSLContext | None = None  # that of the session
 
     async def __aenter__(self) -> Self:
         return self
@@ -155,15 +155,17 @@ class LogSource:
             return None
 
     async def _open(self) -> aiohttp.ClientSession:
-        if self._session is None or time.monotonic() > self._renew_s:
-            connector = aiohttp.TCPConnector(ssl=client_context(self._tls_dir))
+        """Return the session, or a new one if the certificates have changed."""
+        self._tls = self._tls or RenewingContext(self._tls_dir)
+        context = self._tls.current()
+        if self._session is None or context is not self._context:
+            connector, self._context = aiohttp.TCPConnector(ssl=context), context
             if self._session is not None:
                 await self._session.close()
             timeout = aiohttp.ClientTimeout(
                 total=None, sock_connect=SURVEY_TIMEOUT_S, sock_read=READ_TIMEOUT_S
             )
             self._session = aiohttp.ClientSession(connector=connector, timeout=timeout)
-            self._renew_s = time.monotonic() + SESSION_LIFETIME_S
         return self._session
 
     def _discover(self, report: dict[str, Any]) -> None:

@@ -12,7 +12,7 @@ the same member. Otherwise it starts again from the beginning.
 import asyncio
 import json
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
@@ -21,7 +21,7 @@ import aiohttp
 
 from faunadb.backup.progress import Progress
 from faunadb.disk.ports import DATA_NAME
-from faunadb.net.tls import client_context
+from faunadb.net.tls import RenewingContext
 
 Prefer = Literal["follower", "leader", "any"]
 ADMIN_PORT = 8444
@@ -95,6 +95,17 @@ def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer)
 
 
 @dataclass(frozen=True)
+class _Session:
+    """An HTTP session whose requests use the current certificates."""
+
+    http: aiohttp.ClientSession
+    tls: RenewingContext
+
+    def get(self, url: str, **options: Any) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        return self.http.get(url, ssl=self.tls.current(), **options)
+
+
+@dataclass(frozen=True)
 class MemberSnapshotSource:
     """Downloads snapshots through the admin API of a cluster's members."""
 
@@ -110,9 +121,10 @@ class MemberSnapshotSource:
         Raises `NoMemberAvailable`, `MemberRefused` or OSError.
         """
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_TIMEOUT_S)
-        connector = aiohttp.TCPConnector(ssl=client_context(self.tls_dir))
+        tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
         failures: list[str] = []
-        async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
+        async with aiohttp.ClientSession(timeout=timeout) as http:
+            session = _Session(http, tls)
             found = await self._survey(session, failures)
             candidates = rank_candidates(found, self.cluster_id, self.prefer)
             failures += [
@@ -128,7 +140,7 @@ class MemberSnapshotSource:
                     failures.append(f"{candidate.address}: {error}")
         raise NoMemberAvailable("; ".join(failures))
 
-    async def _survey(self, session: aiohttp.ClientSession, failures: list[str]) -> list[Candidate]:
+    async def _survey(self, session: _Session, failures: list[str]) -> list[Candidate]:
         async def fetch_report(address: str) -> Candidate | None:
             try:
                 async with (
@@ -153,7 +165,7 @@ class _Download:
 
     def __init__(
         self,
-        session: aiohttp.ClientSession,
+        session: _Session,
         candidate: Candidate,
         folder: Path,
         progress: Progress,

@@ -7,7 +7,6 @@ An anonymous connection serves one request.
 
 import asyncio
 import logging
-import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, cast
@@ -15,7 +14,7 @@ from typing import Any, cast
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
-from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener, OnAuthenticated
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener, OnAuthenticated, ServerTls
 
 Certificate = dict[str, Any] | None
 _LOGGER = logging.getLogger(__name__)
@@ -51,7 +50,7 @@ class HttpListener:
         )
         self._listener: Listener | None = None
 
-    async def start(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> int:
+    async def start(self, host: str, port: int, tls: ServerTls | None = None) -> int:
         """Start listening and return the bound port. Raises OSError."""
         await self._runner.setup()
         listener = Listener(self._accept, tls, self.limits.connections_max)

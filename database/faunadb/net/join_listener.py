@@ -37,7 +37,7 @@ class JoinListener:
         self._channels: set[Channel] = set()
         self._listener = Listener(
             lambda _: Channel(self),
-            credentials.peer_server,
+            lambda: credentials.peer_server,
             connections_max,
             handshake_s=HANDSHAKE_TIMEOUT_S,
         )

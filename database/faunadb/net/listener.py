@@ -26,6 +26,8 @@ CLOSING_MAX = 8  # evicted sockets that may exceed the limit until the event loo
 INTERNAL_CONNECTIONS_MAX = 128  # the default limit of the admin port and of the peer port
 
 OnAuthenticated = Callable[[], None]
+# A function is called for each connection, so that its owner can replace the context.
+ServerTls = ssl.SSLContext | Callable[[], ssl.SSLContext]
 
 
 class _Socket(socket.socket):
@@ -70,7 +72,7 @@ class Listener:
     def __init__(
         self,
         protocol: Callable[[OnAuthenticated], asyncio.BaseProtocol],
-        tls: ssl.SSLContext | None,
+        tls: ServerTls | None,
         connections_max: int,
         *,
         handshake_s: float = HANDSHAKE_S,
@@ -181,8 +183,9 @@ class Listener:
         protocol = partial(self._protocol, partial(self._exempt_from_eviction, accepted))
         try:
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            tls = self._tls() if callable(self._tls) else self._tls
             accepted.transport, _ = await self._loop.connect_accepted_socket(
-                protocol, accepted, ssl=self._tls, ssl_handshake_timeout=self._handshake_s
+                protocol, accepted, ssl=tls, ssl_handshake_timeout=self._handshake_s
             )
             if accepted.is_disconnected:
                 accepted.disconnect()

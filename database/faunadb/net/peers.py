@@ -132,7 +132,7 @@ class PeerNetwork:
         """Start listening for peers and return the bound port. Raises OSError."""
         self._server = Listener(
             lambda on_authenticated: Channel(_InboundLink(self, on_authenticated)),
-            self.credentials.peer_server,
+            lambda: self.credentials.peer_server,
             self.settings.inbound_max,
             handshake_s=self.settings.hello_timeout_s,
         )

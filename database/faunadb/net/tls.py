@@ -9,9 +9,13 @@ Note: a context reads its files once. `Credentials.reload` reads them again for 
 leaves existing connections open.
 """
 
+import contextlib
 import ssl
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
 
 CLUSTER_URI = "fauna://cluster/"
 ROLE_URI = "fauna://role/"
@@ -50,31 +54,101 @@ def api_server_context(tls_dir: Path) -> ssl.SSLContext:
     return context
 
 
+class CertificateSummary(NamedTuple):
+    """A certificate's SHA-256 fingerprint in hex, and its expiry in Unix seconds."""
+
+    fingerprint: str
+    not_after: float
+
+
 class Credentials:
     """All TLS contexts of one member. `api_server` is None if there is no `client_tls_dir`.
+
+    A reload replaces `client`, `peer_server` and `admin_server`, because a context cannot forget a
+    CA. Read these attributes again for each connection. `certificate`, `trusted` and
+    `api_certificate` describe what is loaded, and `error` is why the last reload failed, or "".
 
     Raises OSError (including ssl.SSLError) if a file is missing or invalid.
     """
 
     def __init__(self, tls_dir: Path, client_tls_dir: Path | None = None) -> None:
         self._tls_dir, self._client_tls_dir = tls_dir, client_tls_dir
-        self.client = client_context(tls_dir)
-        self.peer_server = server_context(tls_dir)
-        self.admin_server = server_context(tls_dir, anonymous=True)
+        self._loaded: tuple[bytes, ...] = ()
         self.api_server = api_server_context(client_tls_dir) if client_tls_dir is not None else None
+        self.api_certificate: CertificateSummary | None = None
+        self._api_chain, self.error = b"", ""
+        self.reload()
 
-    def reload(self) -> None:
-        """Reload the certificates and CAs for new connections.
+    def reload(self) -> bool:
+        """Load the files for new connections if they have changed, and return whether they had.
 
         Raises OSError if the files do not match, which can happen while they are being replaced.
-        The previous certificates then remain in use.
+        The previous certificates then remain in use. The two directories are loaded independently.
         """
-        server_context(self._tls_dir)  # validate first: a partial load would break a live context
-        for context in (self.client, self.peer_server, self.admin_server):
-            _load(context, self._tls_dir)
-        if self.api_server is not None and self._client_tls_dir is not None:
-            api_server_context(self._client_tls_dir)
-            _load_key_pair(self.api_server, self._client_tls_dir)
+        errors, before = [], (self._loaded, self.api_certificate)
+        for load in (self._load_member, self._load_api):
+            try:
+                load()
+            except OSError as error:
+                errors.append(error)
+        self.error = "; ".join(map(str, errors))
+        if errors:
+            raise errors[0]
+        return before != (self._loaded, self.api_certificate)
+
+    def _load_member(self) -> None:
+        directory, files = self._tls_dir, _read_files(self._tls_dir)
+        if files == self._loaded:
+            return
+        client, peer = client_context(directory), server_context(directory)
+        admin = server_context(directory, anonymous=True)
+        trusted, chain = _summarize(files[0]), _summarize(files[1])
+        if files != _read_files(directory):  # the summaries must describe these contexts
+            self._load_member()
+            return
+        self.client, self.peer_server, self.admin_server = client, peer, admin
+        self._loaded, self.trusted, self.certificate = files, trusted, chain[0]
+
+    def _load_api(self) -> None:
+        directory = self._client_tls_dir
+        if self.api_server is None or directory is None:
+            return
+        chain = (directory / "tls.crt").read_bytes()
+        if chain != self._api_chain:
+            api_server_context(directory)  # validate first: a partial load breaks a live context
+            _load_key_pair(self.api_server, directory)
+            self._api_chain, self.api_certificate = chain, _summarize(chain)[0]
+
+
+class RenewingContext:
+    """A client context that follows the files in `tls_dir`. Raises OSError if they are invalid."""
+
+    def __init__(self, tls_dir: Path) -> None:
+        self._tls_dir = tls_dir
+        self._files, self._context = _read_files(tls_dir), client_context(tls_dir)
+
+    def current(self) -> ssl.SSLContext:
+        """Return the context for a new request. Unusable files leave the previous one in use."""
+        with contextlib.suppress(OSError):
+            if (files := _read_files(self._tls_dir)) != self._files:
+                self._files, self._context = files, client_context(self._tls_dir)
+        return self._context
+
+
+def _read_files(tls_dir: Path) -> tuple[bytes, ...]:
+    """Return the contents of `ca.crt`, `tls.crt` and `tls.key`. Raises OSError."""
+    return tuple((tls_dir / name).read_bytes() for name in ("ca.crt", "tls.crt", "tls.key"))
+
+
+def _summarize(pem: bytes) -> tuple[CertificateSummary, ...]:
+    try:
+        certificates = x509.load_pem_x509_certificates(pem)
+    except ValueError as error:
+        raise OSError(f"a file contains no valid PEM certificate: {error}") from None
+    return tuple(
+        CertificateSummary(each.fingerprint(SHA256()).hex(), each.not_valid_after_utc.timestamp())
+        for each in certificates
+    )
 
 
 def certificate_cluster_ids(certificate: dict[str, Any] | None) -> frozenset[str]:

@@ -9,7 +9,13 @@ import msgspec
 
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
-from faunadb.node.admin.models import AdminError, ClusterReport, CompactionReport
+from faunadb.net.tls import Credentials
+from faunadb.node.admin.models import (
+    AdminError,
+    CertificatesReport,
+    ClusterReport,
+    CompactionReport,
+)
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
@@ -26,14 +32,23 @@ class AdminService(MemberAdmin):
         context: MemberContext,
         http_state: ServerState,
         drainer: Drainer,
+        *,
+        credentials: Credentials,
     ) -> None:
         super().__init__(startup, context)
+        self._credentials = credentials
         self._context, self._http_state = context, http_state
         self._drainer = drainer
 
     async def cluster(self) -> ClusterReport:
         """Return this member's status, including the progress of a drain."""
-        return msgspec.structs.replace(await super().cluster(), drain=self._drainer.state)
+        loaded = self._credentials
+        trusted = tuple(each.fingerprint for each in loaded.trusted)
+        return msgspec.structs.replace(
+            await super().cluster(),
+            certificates=CertificatesReport(loaded.certificate.fingerprint, trusted),
+            drain=self._drainer.state,
+        )
 
     def drain(self) -> None:
         """Begin to move this member's clients to other members, before it is removed."""
@@ -107,4 +122,6 @@ class AdminService(MemberAdmin):
 
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""
-        return render_metrics(self._context.running, self._http_state, self._context.disk())
+        return render_metrics(
+            self._context.running, self._http_state, self._context.disk(), self._credentials
+        )

@@ -20,6 +20,7 @@ from prometheus_client.core import (
 from faunadb.api.transport.server_state import ServerState
 from faunadb.cache import MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
+from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import DiskReport
 from faunadb.raft.events import Role
 from faunadb.server.runtime import RunningMember
@@ -228,6 +229,31 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     )
 
 
+class _CertificateCollector:
+    def __init__(self, credentials: Credentials) -> None:
+        self._credentials = credentials
+
+    def collect(self) -> Iterator[Metric]:
+        loaded = self._credentials
+        expiry = GaugeMetricFamily(
+            "faunadb_certificate_expiry_timestamp_seconds",
+            "Unix time at which each loaded certificate expires. `use` is `member`, `client_port` "
+            "or `ca`.",
+            labels=("use", "fingerprint"),
+        )
+        uses = [("member", loaded.certificate), *(("ca", each) for each in set(loaded.trusted))]
+        if loaded.api_certificate is not None:
+            uses.append(("client_port", loaded.api_certificate))
+        for use, certificate in uses:
+            expiry.add_metric((use, certificate.fingerprint), certificate.not_after)
+        yield expiry
+        yield _gauge(
+            "certificate_files_invalid",
+            "1 while the certificate files are unusable and the previous ones remain in use.",
+            bool(loaded.error),
+        )
+
+
 def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
     counts = accumulate(histogram.counts)
     bounds = (*map(str, BUCKET_BOUNDS_S), "+Inf")
@@ -240,11 +266,15 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
 
 
 def render_metrics(
-    running: RunningMember | None, http_state: ServerState, disk: DiskReport
+    running: RunningMember | None,
+    http_state: ServerState,
+    disk: DiskReport,
+    credentials: Credentials,
 ) -> bytes:
     """Return all metrics in the Prometheus text format."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(running, http_state, disk))
+    registry.register(_CertificateCollector(credentials))
     ProcessCollector(registry=registry)
     return generate_latest(registry)
 

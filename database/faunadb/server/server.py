@@ -50,7 +50,7 @@ from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_transport import IncomingSnapshots
 
 POLL_S = 0.01
-CERTIFICATE_RELOAD_INTERVAL_S = 60.0
+CERTIFICATE_RELOAD_INTERVAL_S = 2.0
 
 
 class MemberServer:
@@ -90,7 +90,9 @@ class MemberServer:
         )
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
-        self._admin_service = AdminService(startup, self._context, http_state, self._drainer)
+        self._admin_service = AdminService(
+            startup, self._context, http_state, self._drainer, credentials=credentials
+        )
         self._admin_server = AdminServer(
             self._admin_service,
             settings.cluster_id.hex(),
@@ -112,7 +114,9 @@ class MemberServer:
         enable_crash_marker(self._context.opener.path)
         # Cleared when the member runs or its directory turns out to be empty.
         self._admin_service.recovering = True
-        await self._admin_server.start(admin.host, admin.port, self._credentials.admin_server)
+        await self._admin_server.start(
+            admin.host, admin.port, lambda: self._credentials.admin_server
+        )
         opened = await self._recover()
         await self._http_server.start(listen.host, listen.port, self._credentials.api_server)
         async with asyncio.TaskGroup() as group:
@@ -233,15 +237,22 @@ class MemberServer:
         """Pick up renewed certificates periodically. A failed reload is retried the next time."""
         while True:
             await asyncio.sleep(CERTIFICATE_RELOAD_INTERVAL_S)
+            credentials, previous_error = self._credentials, self._credentials.error
             try:
-                self._credentials.reload()
-            except OSError as error:
-                self._log.event(
-                    "certificate_reload_failed",
-                    level="warning",
-                    error=str(error),
-                    message="the previous certificates remain in use",
-                )
+                if credentials.reload():
+                    self._log.event(
+                        "certificates_reloaded",
+                        fingerprint=credentials.certificate.fingerprint,
+                        trusted_cas=len(credentials.trusted),
+                    )
+            except OSError:
+                if credentials.error != previous_error:
+                    self._log.event(
+                        "certificate_reload_failed",
+                        level="warning",
+                        error=credentials.error,
+                        message="the previous certificates remain in use",
+                    )
 
     def _on_removed(self) -> None:
         """Stop the member and its event streams, and leave the admin API running."""

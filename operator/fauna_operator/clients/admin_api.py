@@ -59,8 +59,8 @@ class AdminApi(Protocol):
         """
         ...
 
-    def trust(self, ca: KeyPair, cluster_id: str, now: float) -> None:
-        """Verify members against `ca`, and authenticate with a certificate that it signs."""
+    def trust(self, ca: KeyPair, cluster_id: str, now: float, bundle: bytes = b"") -> None:
+        """Authenticate with a certificate from `ca`. Verify members against `bundle`, or `ca`."""
         ...
 
 
@@ -101,21 +101,19 @@ class AdminClient:
 
     def __init__(self, session: AdminSession) -> None:
         self._session = session
-        self._trusted: tuple[bytes, str] | None = None
+        self._trusted: tuple[bytes, bytes, str] | None = None
         self._trusted_at = 0.0
         self._context: Any = None
 
-    def trust(self, ca: KeyPair, cluster_id: str, now: float) -> None:
-        """Trust `ca`, and issue a new client certificate if the CA or the ID changed or it is
-        old.
-        """
-        trusted = (ca.certificate, cluster_id)
+    def trust(self, ca: KeyPair, cluster_id: str, now: float, bundle: bytes = b"") -> None:
+        """Issue a new client certificate if a CA or the ID has changed, or if it is old."""
+        trusted = (ca.certificate, bundle, cluster_id)
         # A negative age means that the clock has jumped back, so the certificate may not be valid
         # yet.
         age_s = now - self._trusted_at
         if trusted != self._trusted or not 0 <= age_s <= CERTIFICATE_AGE_S_MAX:
             certificate = issue(ca, cluster_id=cluster_id, names=(), now=now)
-            self._context = client_context(ca.certificate, certificate)
+            self._context = client_context(bundle or ca.certificate, certificate)
             self._trusted, self._trusted_at = trusted, now
 
     async def get_status(self, address: Address) -> MemberResponse:

@@ -22,13 +22,14 @@ from fauna_operator.model.actions import (
     Plan,
     RecordTemplate,
     ResizePvc,
+    RotateCa,
     TransferLeadership,
     UpdateRestoreStatus,
 )
+from fauna_operator.model.certificates import Authorities, Certificate
 from fauna_operator.model.desired import Desired, Spec
 from fauna_operator.model.identity import ClusterIdentity, RestoreOrigin
 from fauna_operator.model.observed import (
-    Certificate,
     Configuration,
     ConfigurationId,
     Inventory,
@@ -48,6 +49,7 @@ __all__ = [
     "Action",
     "Annotate",
     "Apply",
+    "Authorities",
     "Blocked",
     "Certificate",
     "ChangeMembership",
@@ -78,6 +80,7 @@ __all__ = [
     "ResizePvc",
     "RestoreOrigin",
     "RestoreRequest",
+    "RotateCa",
     "Spec",
     "TemplateHistory",
     "TransferLeadership",

@@ -119,6 +119,19 @@ class CreateCa(msgspec.Struct, frozen=True, tag=True):
         return f"create CA {self.name}"
 
 
+class RotateCa(msgspec.Struct, frozen=True, tag=True):
+    """Take one step of a CA rotation in the Secret `name`, if that Secret is unchanged."""
+
+    name: str
+    resource_version: str
+    step: Literal["begin", "publish", "switch", "drop", "finish"]
+    why: str
+    requested: bool = False  # for "begin": whether the spec requests this rotation
+
+    def __str__(self) -> str:
+        return f"rotate CA {self.name}: {self.step} ({self.why})"
+
+
 class CreateRootSecret(msgspec.Struct, frozen=True, tag=True):
     """Generate the root secret and store it in the Secret `name`, which outlives the cluster."""
 
@@ -222,6 +235,7 @@ Action = (
     | Delete
     | RecordTemplate
     | CreateCa
+    | RotateCa
     | CreateRootSecret
     | IssueCertificate
     | InitializeCluster

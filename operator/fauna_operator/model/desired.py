@@ -178,6 +178,14 @@ class ServerSecret(msgspec.Struct, frozen=True, rename="camel"):
     server_secret_name: str = ""
 
 
+class CaRotation(msgspec.Struct, frozen=True, rename="camel"):
+    """The replacement of the cluster's CA."""
+
+    publish_period: str = "2160h"  # how long clients have to load the new CA before it is used
+    requested_at: str = ""  # any change to a non-empty value starts a rotation
+    immediate: bool = False  # a requested rotation skips the publish period
+
+
 class Tls(msgspec.Struct, frozen=True, rename="camel"):
     """TLS for client connections. Connections between members always use mutual TLS."""
 
@@ -185,6 +193,7 @@ class Tls(msgspec.Struct, frozen=True, rename="camel"):
     secret: ServerSecret = ServerSecret()  # used in mode "Secret"
     extra_dns_names: tuple[str, ...] = msgspec.field(name="extraDNSNames", default=())
     extra_ip_addresses: tuple[str, ...] = msgspec.field(name="extraIPAddresses", default=())
+    ca_rotation: CaRotation = CaRotation()
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):

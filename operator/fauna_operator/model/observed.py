@@ -12,6 +12,12 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.model.certificates import (
+    Authorities,
+    Certificate,
+    CertificateUser,
+    LoadedCertificates,
+)
 from fauna_operator.model.desired import Spec
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.problems import Problem
@@ -19,7 +25,6 @@ from fauna_operator.model.restores import Job, RestoreRequest
 
 Manifest = dict[str, Any]
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
-RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 days before expiry
 
 
 class Pod(msgspec.Struct, frozen=True):
@@ -158,6 +163,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     disk: Disk = Disk()
     version: str = ""
     cluster_feature_level: int = 1  # the feature level that all members support
+    certificates: LoadedCertificates | None = None
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
     drain: str | None = None  # "serving", "draining" or "drained"; None if it does not drain
@@ -177,15 +183,6 @@ class Watermark(msgspec.Struct, frozen=True, rename="camel"):
     def position(self) -> tuple[int, int]:
         """Return the key by which watermarks are compared."""
         return self.index, self.ts_ceiling
-
-
-class Certificate(msgspec.Struct, frozen=True):
-    """The properties of a TLS certificate that is stored in a Secret."""
-
-    cluster_id: str
-    hosts: tuple[str, ...]  # DNS names, in the order in which they were requested
-    not_after: float
-    ca_fingerprint: str  # identifies the CA that signed it
 
 
 class Node(msgspec.Struct, frozen=True):
@@ -226,8 +223,11 @@ class Inventory(msgspec.Struct, frozen=True):
     # Services, ConfigMaps and PodDisruptionBudgets by "Kind/name".
     objects: Mapping[str, Manifest] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
-    ca_fingerprint: str | None = None  # None if the CA Secret is missing
-    ca_pem: str = ""  # the CA certificate, with which clients verify members
+    backup_certificate: Certificate | None = None
+    certificate_users: tuple[CertificateUser, ...] = ()
+    ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
+    # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.
+    outdated_key_secrets: tuple[str, ...] = ()
     root_secret: bool = False  # whether the Secret with the root secret exists and has its key
     server_secret_error: str = ""  # why the Secret in spec.tls is unusable; "" if it is usable
     nodes: tuple[Node, ...] | None = None  # None if RBAC denies listing nodes

@@ -24,6 +24,7 @@ from fauna_operator.model import (
     Delete,
     Desired,
     RecordTemplate,
+    RotateCa,
     TransferLeadership,
     UpdateRestoreStatus,
 )
@@ -44,7 +45,13 @@ MEMBERSHIP_REASONS = {
     "remove": "MemberRemoved",
     "swap": "MemberReplaced",
 }
-
+CA_REASONS = {
+    "begin": "CARotationStarted",
+    "publish": "CAPublished",
+    "switch": "CASwitched",
+    "drop": "CADropped",
+    "finish": "CARotationFinished",
+}
 RESTORE_REASONS = {
     "Fencing": "RestoreStarted",
     "Completed": "RestoreFinished",
@@ -191,11 +198,13 @@ class EventRecorder:
 
     async def record_action(self, desired: Desired, action: Action) -> None:
         """Emit the Event for a completed action, if it has one."""
-        event = (
-            event_for_restore(action)
-            if isinstance(action, UpdateRestoreStatus)
-            else event_for_action(desired, action)
-        )
+        match action:
+            case UpdateRestoreStatus():
+                event = event_for_restore(action)
+            case RotateCa():
+                event = Event(CA_REASONS[action.step], action.why)
+            case _:
+                event = event_for_action(desired, action)
         if event is not None:
             await self._emit(desired, event)
 

@@ -117,6 +117,7 @@ class Metrics:
         yield from self._watches()
         yield from self._reconciles()
         yield from self._clusters()
+        yield from self._certificates()
         yield from self._backups()
         yield from self._auto_restores()
         yield self._schedules()
@@ -185,6 +186,33 @@ class Metrics:
                     value = float(entry["status"] == state)
                     conditions.add_metric((*key, entry["type"], state), value)
         yield conditions
+
+    def _certificates(self) -> Iterator[Metric]:
+        expiry = _family(
+            "cluster_ca_expiry_timestamp_seconds",
+            "Unix time at which the CA that signs the cluster's certificates expires.",
+            RESOURCE_LABELS,
+        )
+        switch = _family(
+            "cluster_ca_switch_timestamp_seconds",
+            "Unix time from which members may use the published new CA.",
+            RESOURCE_LABELS,
+        )
+        waiting = _family(
+            "cluster_ca_rotation_waiting",
+            "Number of objects that the current phase of a CA rotation waits for.",
+            (*RESOURCE_LABELS, "phase"),
+        )
+        for key, item in self._resources.get("FaunaCluster", {}).items():
+            tls = (item.get("status") or {}).get("tls", {})
+            rotation = tls.get("rotation", {})
+            if "caExpiresAt" in tls:
+                expiry.add_metric(key, epoch(tls["caExpiresAt"]))
+            if "switchAt" in rotation:
+                switch.add_metric(key, epoch(rotation["switchAt"]))
+            if rotation:
+                waiting.add_metric((*key, rotation["phase"]), len(rotation.get("waitingFor", ())))
+        yield from (expiry, switch, waiting)
 
     def _backups(self) -> Iterator[Metric]:
         """Yield each cluster's latest backup timestamps. A cluster without any has no series."""

@@ -169,7 +169,7 @@ class ClusterEnvironment(FaultyApiServer):
             self._change_membership(body)
         self._finish_write()
 
-    def trust(self, authority: KeyPair, cluster_id: str, now: float) -> None:
+    def trust(self, authority: KeyPair, cluster_id: str, now: float, bundle: bytes = b"") -> None:
         pass
 
     # -- Model state ---------------------------------------------------------------------------
@@ -392,6 +392,8 @@ def _merged(live: Object, manifest: Object) -> Object:
             live.setdefault(key, {}).update(copy.deepcopy(value))
         else:
             live[key] = value
+    if manifest["kind"] == "Secret" and "data" in live:  # null removes a key in a merge patch
+        live["data"] = {key: value for key, value in live["data"].items() if value is not None}
     if manifest["kind"] == "ConfigMap":  # server-side apply removes the keys that are omitted
         live["data"] = copy.deepcopy(manifest["data"])
     return live

@@ -26,7 +26,7 @@ def test_certificate_names_member_and_cluster_and_lasts_90_days() -> None:
     info = pki.inspect(pair.certificate, ca.certificate)
 
     assert (ID, (HOST,), NOW + 90 * 86_400) == (info.cluster_id, info.hosts, info.not_after)
-    assert pki.fingerprint(ca.certificate) == info.ca_fingerprint
+    assert pki.fingerprints(ca.certificate) == (info.issuer,) == info.trusted
 
 
 def test_invalid_pem_raises_value_error() -> None:

@@ -16,6 +16,7 @@ from click.testing import CliRunner, Result
 
 from fauna_plugin.__main__ import commands
 from fauna_plugin.kubectl import NotFound, Refused
+from fauna_plugin.lifecycle import rotation_progress
 
 Object = dict[str, Any]
 ROOT = Path(__file__).parents[3]
@@ -527,6 +528,27 @@ def put_cluster(plugin: Plugin, ready: str = "AllMembersReady", **spec: Any) -> 
     }
     cluster = {**CLUSTER, "spec": {**CLUSTER["spec"], **spec}, "status": status}
     plugin.put(**{"faunaclusters.fauna.dev/orders": cluster})
+
+
+@pytest.mark.parametrize(
+    ("rotation", "expected"),
+    [
+        (None, ("the CA is replaced; the new one expires at 2040-01-01T00:00:00Z", True)),
+        ({"phase": "Reissuing", "waitingFor": ["Pod a"]}, ("Reissuing: waiting for Pod a", False)),
+        ({"phase": "Trusting", "switchAt": "2000-01-01T00:00:00Z"}, ("Trusting", False)),
+        (
+            {"phase": "Trusting", "switchAt": "2999-01-01T00:00:00Z"},
+            ("the new CA is published; restart every client before 2999-01-01T00:00:00Z", True),
+        ),
+    ],
+)
+def test_rotate_ca_waits_until_only_the_publish_period_remains(
+    rotation: Object | None, expected: tuple[str, bool]
+) -> None:
+    tls = {"observedRequest": "1", "caExpiresAt": "2040-01-01T00:00:00Z", "rotation": rotation}
+    cluster = {"spec": {"tls": {"caRotation": {"requestedAt": "1"}}}, "status": {"tls": tls}}
+
+    assert expected == rotation_progress(cluster, "1")
 
 
 def put_pod(plugin: Plugin, name: str, **metadata: str) -> None:

@@ -103,6 +103,13 @@ class PeerRejectionReport(msgspec.Struct, frozen=True):
     detail: str
 
 
+class CertificatesReport(msgspec.Struct, frozen=True):
+    """The SHA-256 fingerprints of the certificate and of the CAs that a member has loaded."""
+
+    fingerprint: str
+    trusted: tuple[str, ...]
+
+
 DrainState = Literal["serving", "draining", "drained"]
 
 
@@ -138,6 +145,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     configuration: ConfigurationReport | None
     members: tuple[ProgressReport, ...] | None
     refused_by: tuple[PeerRejectionReport, ...] = ()
+    certificates: CertificatesReport | None = None  # None if the member has no TLS
     clock: ClockReport | None = None  # None until the member knows the cluster time
     drain: DrainState | None = None  # None if the member has no shutdown delay
 

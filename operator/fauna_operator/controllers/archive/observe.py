@@ -12,7 +12,7 @@ from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.controllers.backup.model import KIND, Record
 from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
-from fauna_operator.model import Certificate, Desired
+from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.render import names
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
@@ -36,8 +36,8 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
     return Observation(
         source=source,
         desired=desired,
-        ca_fingerprint=_fingerprint(if_own(ca.result(), desired.name)),
-        certificate=_parse_certificate(if_own(tls.result(), desired.name)),
+        ca=pki.authorities(secret_data(if_own(ca.result(), desired.name))),
+        certificate=pki.stored_certificate(secret_data(if_own(tls.result(), desired.name))),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
@@ -50,9 +50,9 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
     )
 
 
-def secret_value(secret: Object, key: str) -> bytes:
-    """Return the decoded value of a Secret's key. Raises `KeyError` if it is missing."""
-    return b64decode(secret["data"][key])
+def secret_data(secret: Object | None) -> dict[str, bytes]:
+    """Return the decoded data of a Secret, or {} for None."""
+    return {key: b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
 
 
 def _parse_backup(item: Object) -> BackupSummary:
@@ -74,22 +74,3 @@ def _if_foreign(deployment: Object | None, desired: Desired) -> Object | None:
     metadata = deployment["metadata"]
     is_archiver = is_managed(deployment, names.COMPONENT, "archive")
     return deployment if is_archiver and "deletionTimestamp" not in metadata else None
-
-
-def _fingerprint(secret: Object | None) -> str | None:
-    if secret is None:
-        return None
-    try:
-        return pki.fingerprint(secret_value(secret, "tls.crt"))
-    except (KeyError, ValueError):
-        return None
-
-
-def _parse_certificate(secret: Object | None) -> Certificate | None:
-    """Return the certificate in a Secret. An unreadable one counts as missing."""
-    if secret is None:
-        return None
-    try:
-        return pki.inspect(secret_value(secret, "tls.crt"), secret_value(secret, "ca.crt"))
-    except (KeyError, ValueError):
-        return None

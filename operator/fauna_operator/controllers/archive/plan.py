@@ -19,10 +19,10 @@ from fauna_operator.controllers.backup.model import (
     SourceCluster,
 )
 from fauna_operator.controllers.backup.render import archive_deployment, tls_secret
-from fauna_operator.model import Apply, Certificate, Delete, Desired
+from fauna_operator.model import Apply, Authorities, Certificate, Delete, Desired
+from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.observed import RENEW_BEFORE_S
 from fauna_operator.model.problems import Problem
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.names import TEMPLATE_HASH
@@ -47,7 +47,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     source: SourceCluster
     desired: Desired
-    ca_fingerprint: str | None = None  # None until the CA exists
+    ca: Authorities | None = None  # None until the CA exists
     certificate: Certificate | None = None
     backups: tuple[BackupSummary, ...] = ()
     archiver: Manifest | None = None  # the archiver's Deployment
@@ -86,12 +86,14 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
     source, certificate = observed.source, observed.certificate
     if observed.foreign_archiver is not None:
         return _delete(observed.foreign_archiver, "it writes to another cluster's archive")
-    if not observed.uses_backups or observed.ca_fingerprint is None or not source.cluster_id:
+    # A certificate that exists is kept current, because a CA rotation waits for it.
+    is_needed = observed.uses_backups or certificate is not None
+    if not is_needed or observed.ca is None or not source.cluster_id:
         return ()
     valid = (
         certificate is not None
-        and (certificate.ca_fingerprint, certificate.cluster_id)
-        == (observed.ca_fingerprint, source.cluster_id)
+        and certificate.follows(observed.ca)
+        and certificate.cluster_id == source.cluster_id
         and certificate.not_after - now > RENEW_BEFORE_S
     )
     if not valid:

@@ -38,12 +38,12 @@ from fauna_operator.model import (
     PersistIdentity,
     RecordTemplate,
     ResizePvc,
+    RotateCa,
     TransferLeadership,
     UpdateRestoreStatus,
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.render import names
-from fauna_operator.render.ownership import belongs_to_cluster
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
@@ -85,7 +85,7 @@ class Actor:
                 preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
                 target = (action.kind, self.desired.namespace, action.name)
                 await self.kube.delete(*target, preconditions, force=action.force)
-            case CreateCa() | CreateRootSecret() | IssueCertificate():
+            case CreateCa() | RotateCa() | CreateRootSecret() | IssueCertificate():
                 await self._create_secret(action)
             case InitializeCluster():
                 await self._initialize(action)
@@ -160,12 +160,17 @@ class Actor:
         address = Address(member_id, pod.ip, self.desired.host(member_id))
         await self.members.post(address, path, body)
 
-    async def _create_secret(self, action: CreateCa | CreateRootSecret | IssueCertificate) -> None:
-        """Generate and store key material. An existing CA or root secret is never overwritten."""
+    async def _create_secret(
+        self, action: CreateCa | RotateCa | CreateRootSecret | IssueCertificate
+    ) -> None:
+        """Generate and store key material. Only a rotation changes an existing CA."""
         match action:
             case CreateCa():
                 pair = pki.create_ca(self.desired.name, self.now)
-                manifest = self._secret(action.name, _tls_files(pair))
+                files = _tls_files(pair)
+                if request := self.desired.spec.tls.ca_rotation.requested_at:
+                    files["request"] = request.encode()  # a new CA already satisfies it
+                manifest = self._secret(action.name, files)
                 del manifest["metadata"]["ownerReferences"]  # clients may have pinned this CA
                 await self.kube.create(manifest)
             case CreateRootSecret():
@@ -173,21 +178,45 @@ class Actor:
                 manifest = self._secret(action.name, {action.key: root_secret})
                 del manifest["metadata"]["ownerReferences"]  # the secret outlives the cluster
                 await self.kube.create(manifest)
+            case RotateCa():
+                await self._rotate_ca(action)
             case IssueCertificate():
                 await self._issue_certificate(action)
             case _:
                 assert_never(action)
 
     async def _issue_certificate(self, action: IssueCertificate) -> None:
-        ca_secret = await self.kube.get("Secret", self.desired.namespace, f"{self.desired.name}-ca")
-        if ca_secret is None or not belongs_to_cluster(ca_secret, self.desired.name):
-            raise Stale(
-                f"cannot issue {action.name}: Secret {self.desired.name}-ca no longer exists"
-            )
-        ca = pki.KeyPair(*(_decode(ca_secret, key) for key in ("tls.crt", "tls.key")))
+        ca_secret = await self._read_ca(action)
+        ca = pki.signer(ca_secret)
         certificate = pki.issue(ca, cluster_id=action.cluster_id, names=action.hosts, now=self.now)
-        files = {**_tls_files(certificate), "ca.crt": ca.certificate}
+        files = {**_tls_files(certificate), "ca.crt": pki.bundle(ca_secret)}
         await self.kube.patch(self._secret(action.name, files), apply=True)
+
+    async def _rotate_ca(self, action: RotateCa) -> None:
+        changes = pki.rotation_changes(
+            await self._read_ca(action),
+            action,
+            cluster=self.desired.name,
+            request=self.desired.spec.tls.ca_rotation.requested_at,
+            now=self.now,
+        )
+        metadata = {
+            "name": action.name,
+            "namespace": self.desired.namespace,
+            "resourceVersion": action.resource_version,
+        }
+        data = {key: b64encode(value).decode() if value else None for key, value in changes.items()}
+        patch = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
+        await self.kube.patch(patch, apply=False)
+
+    async def _read_ca(self, action: IssueCertificate | RotateCa) -> dict[str, bytes]:
+        """Return the data of the CA Secret. Raises `Stale` unless it is the observed version."""
+        name, observed = f"{self.desired.name}-ca", self.observed.inventory.ca
+        secret = await self.kube.get("Secret", self.desired.namespace, name)
+        version = secret["metadata"]["resourceVersion"] if secret else None
+        if secret is None or observed is None or version != observed.resource_version:
+            raise Stale(f"cannot {action}: Secret {name} has changed or no longer exists")
+        return {key: b64decode(value) for key, value in secret["data"].items()}
 
     def _secret(self, name: str, data: Mapping[str, bytes]) -> Object:
         return {
@@ -254,7 +283,3 @@ def _metadata_patch(desired: Desired, action: Annotate) -> Object:
 
 def _tls_files(pair: pki.KeyPair) -> dict[str, bytes]:
     return {"tls.crt": pair.certificate, "tls.key": pair.key}
-
-
-def _decode(secret: Object, key: str) -> bytes:
-    return b64decode(secret["data"][key])

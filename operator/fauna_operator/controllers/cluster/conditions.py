@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition, readiness
+from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PERSISTENT_REASONS
@@ -67,7 +68,7 @@ DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutS
 
 
 def condition_states(
-    desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked]
+    desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked], now: float
 ) -> dict[str, ConditionState]:
     """Return the state of each condition that the cluster controller owns, by condition type."""
     available = _hibernation(desired, observed, plan) or _available(desired, observed)
@@ -86,7 +87,7 @@ def condition_states(
         ),
         "QuorumAtRisk": _quorum_at_risk(observed),
         "TopologySatisfied": _topology_satisfied(observed),
-        "TLSReady": _tls_ready(observed, blocked),
+        "TLSReady": _tls_ready(observed, blocked, now),
         "VolumesReady": volumes_ready(desired, observed),
         "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
         "Hibernated": (
@@ -357,10 +358,17 @@ def _quorum_at_risk(observed: Observed) -> ConditionState:
     return "False", "SurvivesOneLoss", ""
 
 
-def _tls_ready(observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:
+def _tls_ready(observed: Observed, blocked: Iterable[Blocked], now: float) -> ConditionState:
     for blocker in blocked:
         if blocker.reason in ("CASecretMissing", "ServerSecretUnusable"):
             return "False", blocker.reason, blocker.message
-    if observed.inventory.ca_fingerprint is None:
+    ca = observed.inventory.ca
+    if ca is None:
         return "False", "CANotReady", "the CA has not been created yet"
+    if now >= ca.not_after:
+        message = (
+            f"the CA expired at {iso(ca.not_after)}; the operator replaces it unless the cluster "
+            "is paused or hibernated, and clients must then load the new CA"
+        )
+        return "False", "CAExpired", message
     return "True", "Valid", ""

@@ -32,6 +32,7 @@ from fauna_operator.model import (
     Pod,
     RestoreRequest,
 )
+from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.render import names, parse_template_history
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
@@ -46,7 +47,7 @@ async def observe(
 
     The durations in the result are empty until `Timers.update` fills them in.
     """
-    inventory, ca, config_map = await _read_inventory(kube, desired)
+    inventory, ca_secret, config_map = await _read_inventory(kube, desired)
     status = resource.get("status") or {}
     status_identity = parse.status_identity(status)
     if status_identity is None:
@@ -56,8 +57,9 @@ async def observe(
     in_use = (pvc.identity for pvc in inventory.pvcs if not pvc.quarantined)
     copies = (status_identity, *in_use, stored_identity)
     identity = next((copy for copy in copies if copy is not None), None)
-    if ca is not None and identity is not None:
-        members.trust(ca, identity.cluster_id, now)
+    if inventory.ca is not None and identity is not None:
+        members.trust(pki.signer(ca_secret), identity.cluster_id, now, pki.bundle(ca_secret))
+    inventory = await _with_outdated_key_secrets(kube, desired, inventory)
     requests = await _read_restore_requests(kube, desired, inventory)
     jobs = await _read_restore_jobs(kube, desired, status, requests)
     jobs += await _read_inspection_jobs(kube, desired, inventory)
@@ -181,10 +183,34 @@ async def _with_unlabelled_pvcs(
     return msgspec.structs.replace(inventory, pvcs=inventory.pvcs + unlabelled)
 
 
+async def _with_outdated_key_secrets(
+    kube: Kubernetes, desired: Desired, inventory: Inventory
+) -> Inventory:
+    """While a new CA is being published, add the FaunaDatabase Secrets that lack it."""
+    ca = inventory.ca
+    if ca is None or ca.phase != TRUSTING or ca.published_at:
+        return inventory
+    outdated: list[str] = []
+    for database in await kube.find("FaunaDatabase", desired.namespace):
+        metadata = database["metadata"]
+        if (
+            database["spec"]["clusterRef"]["name"] != desired.name
+            or "deletionTimestamp" in metadata
+        ):
+            continue
+        selector = f"{names.DATABASE}={metadata['name']},{names.MANAGED_BY}={names.OPERATOR}"
+        outdated += (
+            item["metadata"]["name"]
+            for item in await kube.find("Secret", desired.namespace, selector)
+            if pki.fingerprints(parse.secret_data(item).get("ca.crt", b"")) != ca.trusted
+        )
+    return msgspec.structs.replace(inventory, outdated_key_secrets=tuple(sorted(outdated)))
+
+
 async def _read_inventory(
     kube: Kubernetes, desired: Desired
-) -> tuple[Inventory, pki.KeyPair | None, Object | None]:
-    """Return the cluster's objects, its CA and its identity ConfigMap, but no unrelated object."""
+) -> tuple[Inventory, dict[str, bytes], Object | None]:
+    """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
     namespace, selector = desired.namespace, f"{names.CLUSTER}={desired.name}"
     kinds = ("Pod", "PersistentVolumeClaim", "Service", "PodDisruptionBudget", "Secret")
     try:
@@ -205,7 +231,8 @@ async def _read_inventory(
         return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
 
     secret_data = {item["metadata"]["name"]: parse.secret_data(item) for item in own("Secret")}
-    ca = parse.key_pair(secret_data.get(f"{desired.name}-ca"))
+    versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
+    ca_secret = secret_data.get(f"{desired.name}-ca", {})
     root_data = parse.secret_data(root_secret.result() or {})
     objects = {
         f"{kind}/{item['metadata']['name']}": item
@@ -234,14 +261,17 @@ async def _read_inventory(
         ),
         objects=objects,
         certificates=parse.certificates(desired, secret_data),
-        ca_fingerprint=pki.fingerprint(ca.certificate) if ca else None,
-        ca_pem=ca.certificate.decode() if ca else "",
+        backup_certificate=pki.stored_certificate(
+            secret_data.get(f"{desired.name}-backup-tls", {})
+        ),
+        certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
+        ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),
         server_secret_error=server_secret_error,
         root_secret=desired.spec.auth.root_secret.key in root_data,
         nodes=nodes.result(),
         templates=parse_template_history(templates.result(), desired),
     )
-    return inventory, ca, if_own(identity.result(), desired.name)
+    return inventory, ca_secret, if_own(identity.result(), desired.name)
 
 
 async def read_root_secret(kube: Kubernetes, desired: Desired) -> Object | None:

@@ -24,6 +24,7 @@ from fauna_operator.model import (
     Pvc,
     Watermark,
 )
+from fauna_operator.model.certificates import CertificateUser
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import (
     container_spec,
@@ -258,12 +259,29 @@ def certificates(
     result, prefix = {}, f"{desired.name}-member-tls-"
     for name, data in secrets.items():
         suffix = name.removeprefix(prefix)
-        if name.startswith(prefix) and suffix.isdecimal():
-            try:
-                result[int(suffix)] = pki.inspect(data["tls.crt"], data["ca.crt"])
-            except (KeyError, ValueError):
-                continue
+        if (
+            name.startswith(prefix)
+            and suffix.isdecimal()
+            and (found := pki.stored_certificate(data))
+        ):
+            result[int(suffix)] = found
     return result
+
+
+def certificate_users(desired: Desired, pods: Sequence[Object]) -> tuple[CertificateUser, ...]:
+    """Return the running pods that mount a member's certificate or the backup certificate."""
+    users = []
+    for item in sorted(pods, key=lambda item: item["metadata"]["name"]):
+        metadata, volumes = item["metadata"], item.get("spec", {}).get("volumes", ())
+        mounted = {volume.get("secret", {}).get("secretName") for volume in volumes}
+        number = (member_id(item) or 0) if is_part_of(item, desired) else 0
+        is_backup = f"{desired.name}-backup-tls" in mounted
+        if (item.get("status") or {}).get("phase") == "Running" and (number or is_backup):
+            fingerprint, _, at = annotation(item, names.CERTIFICATE_REFRESH).partition(" ")
+            version = metadata["name"], metadata["uid"], metadata["resourceVersion"]
+            refreshed_at = int(at) if at.isdecimal() else 0
+            users.append(CertificateUser(*version, number, fingerprint, refreshed_at))
+    return tuple(users)
 
 
 def key_pair(data: Mapping[str, bytes] | None) -> pki.KeyPair | None:

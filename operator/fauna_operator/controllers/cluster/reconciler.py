@@ -23,6 +23,7 @@ import msgspec
 from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster.act import Actor, write_status
+from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.status import status
@@ -40,6 +41,7 @@ log = logging.getLogger(__name__)
 
 IDLE_S = 15.0  # requeue delay when there is nothing to do
 WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
+ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
 
 
 @dataclass(frozen=True)
@@ -132,7 +134,7 @@ class ClusterReconciler(Reconciler):
                     self._record_rejection(action, str(refused))
                 raise
             await self._events.record_action(desired, action)
-        requeue_after_s = self._requeue_after_s(observed, decision)
+        requeue_after_s = self._requeue_after_s(desired, observed, decision)
         cacheable = _same_except_watermarks(original, resource) and not (
             observed.restore_requests or decision.actions
         )
@@ -176,7 +178,7 @@ class ClusterReconciler(Reconciler):
             or self._build_status(cached.desired, observed, decision, old_status, now) != old_status
         ):
             return None
-        return self._requeue_after_s(observed, decision)
+        return self._requeue_after_s(cached.desired, observed, decision)
 
     async def _update_status(
         self, desired: Desired, observed: Observed, decision: Plan, resource: Object, now: float
@@ -205,13 +207,15 @@ class ClusterReconciler(Reconciler):
         }
         return {**preserved, **computed}
 
-    def _requeue_after_s(self, observed: Observed, decision: Plan) -> float:
+    def _requeue_after_s(self, desired: Desired, observed: Observed, decision: Plan) -> float:
         delay_s = self._repeat_backoff_s(decision)
         if decision.actions:
             return delay_s
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
-        return WAITING_S if decision.waiting or unready else IDLE_S
+        if decision.waiting or unready:
+            return WAITING_S
+        return ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
 
 
 def _same_except_watermarks(first: Object, second: Object) -> bool:

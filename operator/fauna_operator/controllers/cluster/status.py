@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.controllers.cluster.ca_rotation import tls_status
 from fauna_operator.controllers.cluster.conditions import condition_states, is_reachable, phase
 from fauna_operator.controllers.cluster.operation import current_operation
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
@@ -38,7 +39,7 @@ def status(
 ) -> Status:
     """Return the complete status. `last_error` is the failure of the previous reconcile, if any."""
     blocked = (*plan.blocked, *((last_error,) if last_error else ()))
-    states = condition_states(desired, observed, plan, blocked)
+    states = condition_states(desired, observed, plan, blocked, now)
     operation = current_operation(desired, observed, plan, now)
     previous = observed.status.get("conditions", ())
     identity = observed.status_identity  # copied unchanged: only `PersistIdentity` modifies it
@@ -54,6 +55,7 @@ def status(
         **({"operation": operation} if operation else {}),
         **_restore_fields(desired, observed),
         **_watermarks(observed, now),
+        **tls_status(desired, observed, now),
         "volumeSize": max(
             (pvc.size for pvc in in_use(desired, observed)), key=quantity, default=""
         ),

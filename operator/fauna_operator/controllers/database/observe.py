@@ -4,6 +4,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster.observe import read_root_secret
@@ -134,7 +135,8 @@ class Observer:
         tls, ip = cluster.spec.tls, leaders[0]
         if tls.mode == "SelfSigned":
             ca = await self._kube.get("Secret", cluster.namespace, f"{cluster.name}-ca")
-            ca_pem = _entries(if_own(ca, cluster.name)).get("tls.crt", "")
+            entries = _entries(if_own(ca, cluster.name))
+            ca_pem = pki.bundle({key: text.encode() for key, text in entries.items()}).decode()
             connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
         elif tls.mode == "Secret":
             name = tls.secret.server_secret_name

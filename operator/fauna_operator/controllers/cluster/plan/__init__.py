@@ -19,6 +19,7 @@ import msgspec
 from fauna_operator.controllers.cluster.plan import (
     adoption,
     base_backup,
+    certificates,
     hibernation,
     identity,
     membership,
@@ -77,6 +78,9 @@ RULES = (
     Rule("hibernate", hibernation.hibernate, "Hibernate", "Hibernating", polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),
+    # These two run without a leader, because an expired CA may be the reason that there is none.
+    Rule("refresh_certificates", certificates.refresh_certificates),
+    Rule("rotate_ca", certificates.rotate_ca),
     Rule("report_invalid_templates", rollout.report_invalid_templates, polls=False),
     Rule("recreate_unbound_pvcs", replacement.recreate_unbound_pvcs),
     Rule("ensure_pvcs", resources.ensure_pvcs),

@@ -17,6 +17,7 @@ from fauna_operator.model import (
     Action,
     Annotate,
     Apply,
+    Authorities,
     Blocked,
     Create,
     CreateCa,
@@ -28,9 +29,10 @@ from fauna_operator.model import (
     ResizePvc,
 )
 from fauna_operator.model.actions import Notice
+from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
-from fauna_operator.model.observed import RENEW_BEFORE_S, Manifest
+from fauna_operator.model.observed import Manifest
 from fauna_operator.render import (
     ca_config_map,
     disruption_budget,
@@ -61,9 +63,9 @@ def ensure_objects(view: View) -> Outcome:
     desired, inventory = view.desired, view.observed.inventory
     actions: list[Action] = []
     blockers: list[Blocked] = []
-    if inventory.ca_fingerprint is None and not inventory.certificates:
+    if inventory.ca is None and not inventory.certificates:
         actions.append(CreateCa(f"{desired.name}-ca"))
-    elif inventory.ca_fingerprint is None:
+    elif inventory.ca is None:
         message = (
             f"Secret {desired.name}-ca is missing: members keep serving, but no member can "
             "join and the operator cannot query them; restore the Secret"
@@ -80,16 +82,16 @@ def ensure_objects(view: View) -> Outcome:
         else:
             key = desired.spec.auth.root_secret.key
             actions.append(CreateRootSecret(desired.root_secret, key))
-    if inventory.ca_fingerprint is not None:
-        actions.extend(_certificates_to_issue(view, inventory.ca_fingerprint))
+    if inventory.ca is not None and view.now < inventory.ca.not_after:
+        actions.extend(_certificates_to_issue(view, inventory.ca))
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.enable_pdb:
         manifests.append(disruption_budget(desired, _voter_count(view)))
     elif budget := inventory.objects.get(f"PodDisruptionBudget/{desired.name}"):
         version = budget["metadata"]["uid"], budget["metadata"]["resourceVersion"]
         actions.append(Delete("PodDisruptionBudget", desired.name, *version, "enablePDB is false"))
-    if desired.spec.tls.mode == "SelfSigned" and inventory.ca_pem:
-        manifests.append(ca_config_map(desired, inventory.ca_pem))
+    if desired.spec.tls.mode == "SelfSigned" and inventory.ca is not None:
+        manifests.append(ca_config_map(desired, inventory.ca.pem))
     if view.server_secret_unusable:
         prefix = f"spec.tls refers to Secret {desired.spec.tls.secret.server_secret_name}, which "
         blockers.append(Blocked("ServerSecretUnusable", prefix + inventory.server_secret_error))
@@ -136,14 +138,14 @@ def _voter_count(view: View) -> int:
     return int(view.observed.status.get("voters", view.desired.spec.voters))
 
 
-def _certificates_to_issue(view: View, ca_fingerprint: str) -> list[Action]:
+def _certificates_to_issue(view: View, ca: Authorities) -> list[Action]:
     desired, member_ids = view.desired, []
     for member_id in view.member_ids:
         certificate = view.observed.inventory.certificates.get(member_id)
         if (
             certificate is None
-            or (certificate.ca_fingerprint, certificate.cluster_id)
-            != (ca_fingerprint, view.identity.cluster_id)
+            or not certificate.follows(ca)
+            or certificate.cluster_id != view.identity.cluster_id
             or certificate.hosts != desired.certificate_hosts(member_id)
             or certificate.not_after - view.now < RENEW_BEFORE_S
         ):

@@ -61,6 +61,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("services",): {"client": {"type": "NodePort"}},
     ("selfHealing", "unreachableAfter"): "10m",
     ("tls", "extraDNSNames"): ["orders.example.com"],
+    ("tls", "caRotation", "publishPeriod"): "24h",
     ("tls", "extraIPAddresses"): ["192.0.2.1"],
     ("updateStrategy", "memberReadyTimeout"): "20m",
     ("storage", "size"): "1000Gi",

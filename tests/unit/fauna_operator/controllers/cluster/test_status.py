@@ -10,6 +10,7 @@ from fauna_operator.controllers.cluster.status import status
 from fauna_operator.model import (
     Action,
     Annotate,
+    Authorities,
     Blocked,
     ChangeMembership,
     ClusterIdentity,
@@ -31,6 +32,7 @@ from fauna_operator.model import (
 
 NOW = 1_800_000_000.0
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
+CA = Authorities("ca", NOW + 1e8, ("ca",), "PEM")
 IDENTITY = ClusterIdentity(ID, 1, 1, 4, bootstrapped=True)
 
 
@@ -71,7 +73,7 @@ def observed(
     )
     base: dict[str, Any] = {
         "resource_version": "1",
-        "inventory": Inventory(pods=pods, ca_fingerprint="ca"),
+        "inventory": Inventory(pods=pods, ca=CA),
         "status_identity": IDENTITY,
         "responses": responses,
     }
@@ -105,6 +107,12 @@ def status_for(observation: Observed, plan: Plan = EMPTY_PLAN, **overrides: Any)
     ("observation", "kind", "expected"),
     [
         (observed(), "Available", ("True", "QuorumHealthy")),
+        (observed(), "TLSReady", ("True", "Valid")),
+        (
+            observed(inventory=Inventory(ca=msgspec.structs.replace(CA, not_after=NOW))),
+            "TLSReady",
+            ("False", "CAExpired"),
+        ),
         (observed(contact_ms=None), "Available", ("True", "QuorumDegraded")),
         (observed(contact_ms=60_000), "Degraded", ("True", "MemberDown")),
         (observed(contact_ms=60_000), "QuorumAtRisk", ("True", "FaultToleranceZero")),
@@ -116,7 +124,7 @@ def status_for(observation: Observed, plan: Plan = EMPTY_PLAN, **overrides: Any)
         (leaderless(2), "Available", ("False", "NoLeader")),
         (leaderless(2), "Degraded", ("Unknown", "NoLeader")),
         (observed(inventory=Inventory()), "TLSReady", ("False", "CANotReady")),
-        (observed(inventory=Inventory(ca_fingerprint="ca")), "Ready", ("False", "MembersNotReady")),
+        (observed(inventory=Inventory(ca=CA)), "Ready", ("False", "MembersNotReady")),
     ],
 )
 def test_condition_reflects_observation(
@@ -227,7 +235,7 @@ def status_on_nodes(*nodes: str, zones: dict[str, str], **scheduling: str) -> di
         for n, node in enumerate(nodes, start=1)
     )
     known = tuple(Node(name, ready=True, zone=zone) for name, zone in zones.items())
-    observation = observed(inventory=Inventory(pods=pods, ca_fingerprint="ca", nodes=known))
+    observation = observed(inventory=Inventory(pods=pods, ca=CA, nodes=known))
     return status_for(observation, spec={"scheduling": scheduling})
 
 
@@ -272,7 +280,7 @@ def test_missing_read_replica_degrades_cluster() -> None:
 def test_terminating_pod_of_removed_member_does_not_affect_ready() -> None:
     """On a dead node such a pod can stay indefinitely."""
     pods = (*observed().inventory.pods, Pod(9, "orders-9", "p9", "1", deleting=True))
-    found = status_for(observed(inventory=Inventory(pods=pods, ca_fingerprint="ca")))
+    found = status_for(observed(inventory=Inventory(pods=pods, ca=CA)))
     assert ("True", "AllMembersReady") == condition(found, "Ready")
 
 

@@ -10,6 +10,9 @@ is healthy. The main keys are:
   empty data directory.
 - `identity`, `map`: overrides of the cluster identity in the status and in the ConfigMap.
 - `*_s`: durations in seconds, by member ID.
+- `ca`: "none", or the fields of the CA Secret that differ. `left_days` is its remaining life.
+  Certificates follow it, except in the Secrets `outdated_secrets` and on the members `not_loaded`.
+- `archiver`: the fields of a pod that mounts the backup certificate.
 - `templates`: the recorded last good and failed pod templates.
 - `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
 """
@@ -23,6 +26,7 @@ import yaml
 
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.model import (
+    Authorities,
     Certificate,
     ClusterIdentity,
     Configuration,
@@ -38,6 +42,7 @@ from fauna_operator.model import (
     Pvc,
     TemplateHistory,
 )
+from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
 
 CASES = [
@@ -154,22 +159,55 @@ def _inventory(
         if objects_exist
         else {},
         certificates={
-            member_id: Certificate(
-                ID,
-                desired.certificate_hosts(member_id)[: case.get("certificate_hosts")],
-                not_after,
-                "ca",
+            member_id: _certificate(
+                case, member_id, desired.certificate_hosts(member_id), not_after
             )
             for member_id, not_after in expiry_times.items()
             if objects_exist
         },
-        ca_fingerprint="ca" if objects_exist and case.get("ca") != "none" else None,
-        ca_pem="PEM" if objects_exist else "",
+        backup_certificate=_certificate(case, "backup", (), 0) if "archiver" in case else None,
+        certificate_users=_certificate_users(case, pods),
+        ca=_ca(case) if objects_exist and case.get("ca") != "none" else None,
+        outdated_key_secrets=tuple(case.get("outdated_key_secrets", ())),
         root_secret=objects_exist and case.get("root_secret", True),
         server_secret_error=case.get("server_secret_error", ""),
         nodes=tuple(_node(n, given) for n, given in enumerate(case.get("nodes", [True]))),
         templates=_templates(case, desired),
     )
+
+
+def _ca(case: dict[str, Any]) -> Authorities:
+    given = dict(case["ca"]) if isinstance(case.get("ca"), dict) else {}
+    signer, trusted = {
+        "": ("old", ("old",)),
+        "Trusting": ("old", ("old", "new")),
+        "Reissuing": ("new", ("old", "new")),
+        "Dropping": ("new", ("new",)),
+    }[given.get("phase", "")]
+    if "published_days_ago" in given:
+        given["published_at"] = NOW - given.pop("published_days_ago") * 86400
+    return Authorities(signer, NOW + given.pop("left_days", 3000) * 86400, trusted, "PEM", **given)
+
+
+def _certificate(
+    case: dict[str, Any], holder: int | str, hosts: tuple[str, ...], not_after: float
+) -> Certificate:
+    ca, hosts = _ca(case), hosts[: case.get("certificate_hosts")]
+    if holder in case.get("outdated_secrets", ()):
+        return Certificate(ID, hosts, not_after, "earlier", "old", ("old",))
+    return Certificate(ID, hosts, not_after, "current", ca.signer, ca.trusted)
+
+
+def _certificate_users(case: dict[str, Any], pods: tuple[Pod, ...]) -> tuple[CertificateUser, ...]:
+    refreshed = dict.fromkeys(case.get("refreshed", ()), "current")
+    users = [
+        CertificateUser(pod.name, pod.uid, "1", pod.member_id, refreshed.get(pod.member_id, ""))
+        for pod in pods
+        if pod.phase == "Running"
+    ]
+    if "archiver" in case:
+        users.append(CertificateUser("orders-archive", "a", "1", **case["archiver"]))
+    return tuple(users)
 
 
 def _node(number: int, given: Any) -> Node:
@@ -233,8 +271,14 @@ def _responses(case: dict[str, Any]) -> dict[int, MemberResponse]:
     }
     for member_id in (*voters, *learners):
         if member_id in given and member_id not in (*waiting, *unreachable):
+            loaded = "earlier" if member_id in case.get("not_loaded", ()) else "current"
             responses[member_id] = MemberResponse(
-                "member", cluster_id, 1, member_id, nonce=f"n{member_id}"
+                "member",
+                cluster_id,
+                1,
+                member_id,
+                nonce=f"n{member_id}",
+                certificates=LoadedCertificates(loaded, _ca(case).trusted),
             )
     leader = _leader(case)
     if leader in responses and leader not in waiting:

@@ -1,0 +1,125 @@
+"""The progress of a CA rotation, from which both the planner and the status are derived.
+
+A rotation has three phases: trust both CAs, reissue the certificates, and drop the old CA. A phase
+ends when every holder of a certificate has loaded it:
+
+- A running member reports the fingerprints that it has loaded. One that does not respond is waited
+  for. A member without a running pod needs only a current Secret, which it reads when it starts.
+- Backup Jobs and the archiver report nothing. They read their files before each request, so the
+  operator refreshes their volumes and waits `REFRESH_S`.
+
+Clients load the CA only when they start. The first phase therefore also lasts until the new CA has
+been published for `spec.tls.caRotation.publishPeriod`.
+"""
+
+from typing import Any
+
+from fauna_operator.model import Authorities, Certificate, Desired, Observed
+from fauna_operator.model.certificates import TRUSTING, CertificateUser, LoadedCertificates
+from fauna_operator.model.dates import iso
+from fauna_operator.model.desired import seconds
+
+DAY_S = 86_400.0
+MARGIN_S = 60 * DAY_S  # an automatic rotation is timed to switch this long before the CA expires
+LAST_SWITCH_S = DAY_S  # this long before the CA expires, clients are no longer waited for
+REFRESH_S = 10.0  # for the kubelet to update the volumes of a pod that was annotated
+
+
+def publish_period_s(desired: Desired, *, requested: bool = False) -> float:
+    """Return how long clients have to load a new CA. It is 0 if they do not use this CA."""
+    tls = desired.spec.tls
+    skipped = tls.mode != "SelfSigned" or (requested and tls.ca_rotation.immediate)
+    return 0.0 if skipped else seconds(tls.ca_rotation.publish_period)
+
+
+def switch_at(desired: Desired, ca: Authorities) -> float:
+    """Return the earliest time at which the published CA may sign certificates."""
+    period_s = publish_period_s(desired, requested=ca.requested)
+    return min(ca.published_at + period_s, ca.not_after - LAST_SWITCH_S)
+
+
+def mounted_certificate(observed: Observed, user: CertificateUser) -> Certificate | None:
+    """Return the certificate in the Secret that a pod mounts."""
+    inventory = observed.inventory
+    if user.member_id:
+        return inventory.certificates.get(user.member_id)
+    return inventory.backup_certificate
+
+
+def has_loaded(observed: Observed, member_id: int, stored: Certificate) -> bool:
+    """Return whether a member reports the certificate and the CAs of its Secret."""
+    response = observed.responses.get(member_id)
+    expected = LoadedCertificates(stored.fingerprint, stored.trusted)
+    return response is not None and response.certificates == expected
+
+
+def unpublished(desired: Desired, observed: Observed, now: float) -> list[str]:
+    """Return the objects in which clients cannot find the new CA yet."""
+    inventory, ca = observed.inventory, observed.inventory.ca
+    if (
+        ca is None
+        or ca.phase != TRUSTING
+        or ca.published_at
+        or desired.spec.tls.mode != "SelfSigned"
+    ):
+        return []
+    config_map = inventory.objects.get(f"ConfigMap/{desired.name}-ca", {})
+    missing = []
+    if config_map.get("data", {}).get("ca.crt") != ca.pem:
+        missing.append(f"ConfigMap {desired.name}-ca")
+    if publish_period_s(desired, requested=ca.requested) and now < ca.not_after - LAST_SWITCH_S:
+        missing += [f"Secret {name}" for name in inventory.outdated_key_secrets]
+    return missing
+
+
+def waiting_for(desired: Desired, observed: Observed, now: float) -> list[str]:
+    """Return the objects that have not caught up with the current phase of the rotation."""
+    inventory, ca = observed.inventory, observed.inventory.ca
+    if ca is None or not ca.phase:
+        return []
+    waiting, backup = unpublished(desired, observed, now), inventory.backup_certificate
+    if backup is not None and not backup.follows(ca):
+        waiting.append(f"Secret {desired.name}-backup-tls")
+    for user in inventory.certificate_users:
+        stored = mounted_certificate(observed, user)
+        if _is_removed(observed, user.member_id):
+            continue  # its pod may never terminate, and the cluster does not depend on it
+        if stored is None or not stored.follows(ca):
+            is_current = False
+        elif user.member_id:
+            is_current = has_loaded(observed, user.member_id, stored)
+        else:
+            refreshed = user.refreshed_for == stored.fingerprint
+            is_current = refreshed and now >= user.refreshed_at + REFRESH_S
+        if not is_current:
+            waiting.append(f"Pod {user.name}")
+    return waiting
+
+
+def _is_removed(observed: Observed, member_id: int) -> bool:
+    pod, configuration = observed.pod(member_id), observed.configuration
+    if pod is None or not pod.deleting or configuration is None:
+        return False
+    return all(peer.id != member_id for peer in configuration.members)
+
+
+def tls_status(desired: Desired, observed: Observed, now: float) -> dict[str, Any]:
+    """Return {"tls": `status.tls`}, or {} if there is no CA."""
+    inventory, ca = observed.inventory, observed.inventory.ca
+    if ca is None:
+        return {}
+    fields: dict[str, Any] = {"caFingerprint": ca.signer, "caExpiresAt": iso(ca.not_after)}
+    stored = [inventory.certificates.get(pod.member_id) for pod in inventory.pods]
+    if expiries := [each.not_after for each in stored if each is not None]:
+        fields["certificatesExpireAt"] = iso(min(expiries))
+    if ca.request:
+        fields["observedRequest"] = ca.request
+    if ca.phase:
+        is_scheduled = ca.phase == TRUSTING and ca.published_at
+        fields["rotation"] = {
+            "phase": ca.phase,
+            "newCAFingerprint": ca.trusted[-1],
+            **({"switchAt": iso(switch_at(desired, ca))} if is_scheduled else {}),
+            "waitingFor": waiting_for(desired, observed, now),
+        }
+    return {"tls": fields}
