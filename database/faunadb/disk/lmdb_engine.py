@@ -177,13 +177,14 @@ class LmdbEngine:
 class LmdbReader:
     """A read transaction. It is a context manager and implements `Reader`."""
 
-    __slots__ = ("_env", "_txn")
+    __slots__ = ("_cursor", "_env", "_txn")
 
     def __init__(self, env: Any) -> None:
         self._env = env
+        self._cursor: Any = None
 
     def __enter__(self) -> Self:
-        self._txn = self._env.begin()
+        self._txn, self._cursor = self._env.begin(), None
         return self
 
     def __exit__(
@@ -203,7 +204,9 @@ class LmdbReader:
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         try:
-            cursor = self._txn.cursor()
+            cursor = self._cursor
+            if cursor is None:  # A cursor that is already near the key need not start at the root.
+                cursor = self._cursor = self._txn.cursor()
             if not cursor.set_range(start) or (key := cursor.key()) >= end:
                 return None
             return key, _verified_value(key, cursor.value())
@@ -229,6 +232,10 @@ class LmdbWriter(LmdbReader):
     def __enter__(self) -> Self:
         self._txn = self._env.begin(write=True)
         return self
+
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        self._cursor = None  # Writes may have moved it.
+        return super().first(start, end)
 
     def __exit__(
         self,

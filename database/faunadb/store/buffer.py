@@ -124,7 +124,9 @@ class Buffer:
     def visible(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
         found = self.current(prefix)
-        return found if found is not None and self._check_visible(found.raw) else None
+        if found is None or found.raw[0] == LIVE or self._check_visible(found.raw):
+            return found
+        return None
 
     def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
         """Yield the result of `live_pairs` as versions."""

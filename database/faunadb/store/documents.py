@@ -24,10 +24,17 @@ def decode_document(found: Version, coll: CollectionDefinition | None) -> Docume
     `coll` is None for a system collection.
     """
     _, number, doc_id = keys.parse_document_prefix(found.prefix)
-    data = visible(mvcc.decode_fields(found.raw, found.ts))
+    return decode_version(found.raw, found.ts, number, doc_id, coll)
+
+
+def decode_version(
+    raw: bytes, ts: int | None, number: int, doc_id: int, coll: CollectionDefinition | None
+) -> Document:
+    """Return the result of `decode_document` for a known collection `number` and ID."""
+    data = visible(mvcc.decode_fields(raw, ts))
     if coll is not None and coll.migrations:
-        data = _migrate(coll, data, found.ts)
-    return Document(number, doc_id, found.ts, data, mvcc.decode_ttl(found.raw))
+        data = _migrate(coll, data, ts)
+    return Document(number, doc_id, ts, data, None if raw[0] == mvcc.LIVE else mvcc.decode_ttl(raw))
 
 
 def as_staged(staged: CollectionDefinition, document: Document) -> Document:

@@ -16,13 +16,14 @@ from faunadb.errors import Malformed
 from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
 from faunadb.model.values import Value
-from faunadb.store.documents import decode_document
+from faunadb.store.documents import decode_version
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import LIVE, Pair
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
 _ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
 _unpack_id = struct.Struct(">Q").unpack_from
+_unpack_document = struct.Struct(f">{keys.SCOPE_HEAD_BYTES}xIQ").unpack_from  # Collection and ID.
 
 
 class ByteCounter(Protocol):
@@ -52,7 +53,9 @@ class DocumentRows:
             yield len(sizes)
 
     def document(self, row: Pair) -> Document:
-        return decode_document(mvcc.as_version(row), self._coll)
+        key, raw = row
+        number, doc_id = _unpack_document(key)
+        return decode_version(raw, mvcc.version_ts(key), number, doc_id, self._coll)
 
     def decoder(self, names: Sequence[str]) -> Callable[[Pair], Sequence[Value]]:
         decode = fields_decoder(names)

@@ -36,7 +36,7 @@ from faunadb.store.catalog_writes import (
 from faunadb.store.constraints import check_unique
 from faunadb.store.databases import NUMBER_MAX, path_definitions
 from faunadb.store.document_writes import WrittenDocument, encode_document
-from faunadb.store.documents import as_staged, decode_document
+from faunadb.store.documents import as_staged, decode_document, decode_version
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.freeing_writes import only_frees_space
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
@@ -50,7 +50,7 @@ from faunadb.store.index_entries import (
 from faunadb.store.index_history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
-from faunadb.store.keyspace.mvcc import Pair, Version
+from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.rows import DocumentRows, IndexRows
@@ -165,21 +165,21 @@ class QueryView:
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return a document, or None if it is missing, deleted or expired."""
         prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
-        past = self._historical_ts(at, coll)
+        past = None if at is None else self._historical_ts(at, coll)
         if past is None:
             found = self._buffer.visible(prefix)
-            return None if found is None else self._document(found, coll)
-        self._record_historical_read(past, prefix, keys.after(prefix))
-        found = mvcc.newest(self._buffer.reader, prefix, past)
-        return None if found is None or not found.live_at(past) else self._document(found, coll)
+        else:
+            self._record_historical_read(past, prefix, keys.after(prefix))
+            found = mvcc.newest(self._buffer.reader, prefix, past)
+            found = found if found is not None and found.live_at(past) else None
+        if found is None:
+            return None
+        self.bytes_read += len(found.raw)
+        return decode_version(found.raw, found.ts, coll, doc_id, self.schema.collections.get(coll))
 
     @property
     def bytes_written(self) -> int:
         return self._buffer.bytes_written
-
-    def _document(self, found: Version, coll: int) -> Document:
-        self.bytes_read += len(found.raw)
-        return decode_document(found, self.schema.collections.get(coll))
 
     def is_empty(self, coll: int) -> bool:
         """Return True if the collection has no stored version, not even a deleted or old one."""
@@ -280,6 +280,8 @@ class QueryView:
             return order_keys(values, descending) + found.prefix[-keys.ID_BYTES :]
 
         counted = self._count_bytes_read(entries)
+        if not index.values:
+            return IndexRows(counted)  # No key is truncated.
         return IndexRows(in_order(counted, bounds, full_position, len(head), reverse=reverse))
 
     def _count_bytes_read(self, entries: Iterator[Pair]) -> Iterator[Pair]:

@@ -4,7 +4,7 @@ They apply if the reader may read every document of a user collection (`may_read
 predicate must see each version, and `sets.py` decodes and authorizes the documents one by one.
 
 A scan yields a `Doc` without a version. `doc.name` then takes the field from the index entry, or
-decodes it from the stored row. Any other use loads the whole version and passes `may_read`.
+decodes it from the stored row. Any other use loads the whole version.
 
 Invariants:
 - A field is served only while `is_current`: with the privileges, read time and writes of the scan.

@@ -158,6 +158,9 @@ def read(rt: Runtime, doc: Doc) -> Document | None:
     """Return the current version of `doc`, or None if it is missing or the caller may not
     read it.
     """
+    scan = doc.scan
+    if scan is not None and scan.is_current(rt):
+        return doc.version or scan.load(rt, doc)
     return read_at(rt, doc, doc.at if doc.at is not None else rt.at)
 
 

@@ -19,6 +19,7 @@ cited here are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Protocol, Self, TypeVar
 
 import msgspec
@@ -29,7 +30,6 @@ from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.model.codec import PasswordCheck
 from faunadb.model.schema import (
-    EMPTY_SCHEMA,
     CollectionDefinition,
     FunctionDefinition,
     Schema,
@@ -396,14 +396,18 @@ class Compiler(Protocol):
         """Raise `OverBudget` if the caller may not parse the stored `text` itself."""
 
 
-class Runtime(msgspec.Struct, eq=False):
-    """The mutable state of one running query."""
+@dataclass(slots=True, eq=False, repr=False)
+class Runtime:
+    """The mutable state of one running query.
+
+    This is not a msgspec struct, because assigning to a field of one takes five times as long.
+    """
 
     view: View
     context: Context
     compiler: Compiler
     steps_left: int
-    schema: Schema = EMPTY_SCHEMA  # Always `view.schema`.
+    schema: Schema = field(init=False)  # Always `view.schema`.
     # The call that most recently wrote a definition. Schema errors are reported there.
     definition_site: tuple[str, tuple[int, int]] | None = None
     depth: int = 0
@@ -413,22 +417,23 @@ class Runtime(msgspec.Struct, eq=False):
     base_at: int | None = None  # The read time outside `at()`, set while resuming a cursor.
     epoch: int = 0  # Incremented by each write, which invalidates the versions cached in `Doc`.
     # The collections written, as ("definition" or "documents", collection ID).
-    changed: set[tuple[str, int]] = set()
+    changed: set[tuple[str, int]] = field(default_factory=set)
     computing: int = 0  # Nonzero while a computed field is evaluated for an index entry.
-    functions: dict[int, LambdaCode] = {}
-    grants: dict[tuple[tuple[str, ...], str, int], Any] = {}  # The cache of `authorization`.
+    functions: dict[int, LambdaCode] = field(default_factory=dict)
+    # The cache of `authorization`.
+    grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
     hints: Any = None  # A `hints.Hints` if the caller requested performance hints.
-    log: list["LogLine"] = []
+    log: list["LogLine"] = field(default_factory=list)
     # For each site that produced null, its receiver, such as an empty array or a missing document.
     # The `!` operator uses it to explain the null.
-    null_receivers: dict[tuple[str, tuple[int, int]], Any] = {}
+    null_receivers: dict[tuple[str, tuple[int, int]], Any] = field(default_factory=dict)
     reads: int = 0
     # The definitions written, by (system collection, ID). The value is the new definition with its
     # index statuses for a collection, and None otherwise.
-    redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
+    redefined: dict[tuple[int, int], CollectionDefinition | None] = field(default_factory=dict)
     writes: int = 0
     bytes_charged: int = 0
-    caller: Context = Context()  # The root of the tree of contexts.
+    caller: Context = field(init=False)  # The root of the tree of contexts.
     # Whether the query's cost depends only on documents that the caller may read. If not, the
     # response reports only the documents that were read and written with the caller's own roles.
     exact_stats: bool = False
@@ -439,7 +444,9 @@ class Runtime(msgspec.Struct, eq=False):
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     in_predicate: bool = False  # True while a role predicate runs.
     # The cache of `documents.field_types`, by collection ID.
-    field_types: dict[int, tuple[CollectionDefinition, dict[str, Any]]] = {}
+    field_types: dict[int, tuple[CollectionDefinition, dict[str, Any]]] = field(
+        default_factory=dict
+    )
     has_secrets: bool | None = None  # The cache of `identities`.
 
     def __post_init__(self) -> None:

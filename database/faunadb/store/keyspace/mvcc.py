@@ -22,11 +22,12 @@ import msgspec
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.values import Fields, Time, Value, resolved
-from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, key_ts, suffix
+from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, suffix
 from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
 LIVE, _LIVE_UNTIL = 1, 2
+_LIVE_TAGS = (LIVE, _LIVE_UNTIL)
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
 TTL_END = 1 + _TTL.size
@@ -111,11 +112,11 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
     Raises `Malformed` if the version is corrupt, and `stack_overflow` if decoding exhausts the
     stack.
     """
-    if not raw or raw[0] not in (LIVE, _LIVE_UNTIL):
+    tag = raw[0] if raw else None
+    if tag not in _LIVE_TAGS:
         raise Malformed("not a live version")
-    start = 1 if raw[0] == LIVE else TTL_END
     try:
-        value = decode_value(memoryview(raw)[start:])
+        value = decode_value(raw[1:] if tag == LIVE else raw[TTL_END:])
     except Malformed as error:
         # The query has used up the stack. The data itself is valid.
         if isinstance(error.__cause__, RecursionError):
@@ -147,7 +148,9 @@ def decode_values(raw: bytes, ts: int | None) -> list[Value]:
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
     """Return the newest version of `prefix` at or before `ts`, even if it is deleted or expired."""
     found = reader.first(prefix + suffix(ts), after(prefix))
-    return None if found is None else Version(prefix, key_ts(found[0]), found[1])
+    if found is None:
+        return None
+    return Version(prefix, TS_MAX - _unpack_suffix(found[0], -SUFFIX_BYTES)[0], found[1])
 
 
 def scan_newest(

@@ -244,12 +244,12 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     ids: list[int] = []
     for module in (rows, transaction):
 
-        def decode(found: Any, coll: Any, inner: Any = module.decode_document) -> Any:
-            document = inner(found, coll)
-            ids.extend([document.id] if coll is not None else [])
+        def decode(*args: Any, inner: Any = module.decode_version) -> Any:
+            document = inner(*args)
+            ids.extend([document.id] if document.coll >= 1024 else [])
             return document
 
-        monkeypatch.setattr(module, "decode_document", decode)
+        monkeypatch.setattr(module, "decode_version", decode)
     return ids
 
 
