@@ -51,7 +51,9 @@ def parse_options(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("parts", nargs="*", metavar="PART", help="parts to run, in this order (default: all)")
     add("--baseline", type=Path, metavar="DIRECTORY", help="another checkout to measure as well")
     add("--minutes", type=float, default=11, help="total time, which sets the length of each run")
-    add("--seconds", type=float, help="length of each run, instead of --minutes")
+    add(
+        "--seconds", type=float, help="length of each run, instead of --minutes; sets no time limit"
+    )
     add("--rounds", type=int, default=Settings.rounds, help="repetitions of the part `basic`")
     add("--documents", type=int, default=Settings.documents, help="size of each collection")
     add("--large-documents", type=int, default=Settings.large_documents, help="at least 6400")
@@ -84,7 +86,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         checkouts, options.rounds, options.documents, options.large_documents, options.catch_up_mib
     )
     plan = {name: PARTS[name](settings) for name in options.parts or PARTS}
-    progress, problems = Progress(options.output), 0
+    progress, problems = Progress(options.output, is_timed=not options.seconds), 0
     for name in list(plan):
         remaining_s = options.minutes * 60 - progress.elapsed_s
         settings.seconds = options.seconds or run_seconds(plan, remaining_s)
@@ -102,10 +104,13 @@ def run_seconds(plan: Mapping[str, Sequence[Session]], available_s: float) -> fl
 
 
 class Progress:
-    """Runs sessions, and prints and saves their measurements."""
+    """Runs sessions, and prints and saves their measurements.
 
-    def __init__(self, output: Path) -> None:
-        self._output, self._start_s = output, time.monotonic()
+    With `is_timed`, a session that takes much longer than expected is ended.
+    """
+
+    def __init__(self, output: Path, *, is_timed: bool) -> None:
+        self._output, self._is_timed, self._start_s = output, is_timed, time.monotonic()
 
     @property
     def elapsed_s(self) -> float:
@@ -130,7 +135,7 @@ class Progress:
             os.sync()  # the previous system's writes must not slow this one
             expected_s = session.fixed_s + session.runs * (settings.seconds + RUN_OVERHEAD_S)
             try:
-                with time_limit(60 + 2 * expected_s):
+                with time_limit(60 + 2 * expected_s if self._is_timed else 0):
                     for row in session.measure():
                         if "first_error" in row:
                             row["first_error"] = results.without_paths(row["first_error"])
@@ -146,6 +151,8 @@ class Progress:
 
 @contextmanager
 def time_limit(seconds: float) -> Iterator[None]:
+    """Raise RuntimeError in the block after this time. 0 is no limit."""
+
     def expire(*_: object) -> None:
         # Not TimeoutError: polling loops treat an OSError as a member that is not ready yet.
         raise RuntimeError(f"the session took more than {seconds:.0f} s")

@@ -196,7 +196,7 @@ def _wait_until_applied(member: MemberProcess, index: int) -> None:
 
 
 def catch_up(settings: Settings) -> list[Session]:
-    fixed_s = 10 + 80 * settings.catch_up_mib / 1024
+    fixed_s = 10 + 105 * settings.catch_up_mib / 1024
     return [
         Session(name, partial(new_member, settings, name), 0, fixed_s)
         for name in settings.checkouts
