@@ -3,6 +3,7 @@
 import math
 import re
 
+_CONTROLS_AND_SPACE = "".join(map(chr, range(33)))
 _DOUBLE = re.compile(r"[+-]?(NaN|Infinity|((\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?)[fFdD]?)\Z", re.ASCII)
 _HEX_DOUBLE = re.compile(
     r"[+-]?0[xX]([0-9a-fA-F]+\.?|[0-9a-fA-F]*\.[0-9a-fA-F]+)[pP][+-]?\d+[fFdD]?\Z", re.ASCII
@@ -15,13 +16,13 @@ def java_double(value: float) -> str:
     >>> java_double(2.0), java_double(1e10), java_double(1.5e-5), java_double(1234567.5)
     ('2.0', '1.0E10', '1.5E-5', '1234567.5')
     """
+    magnitude = abs(value)
+    if 1e-3 <= magnitude < 1e7 or value == 0:
+        return repr(value)  # Python uses no exponent in this range either.
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):
         return "Infinity" if value > 0 else "-Infinity"
-    magnitude = abs(value)
-    if value == 0 or 1e-3 <= magnitude < 1e7:
-        return repr(value)  # Python uses no exponent in this range either.
     mantissa, _, exponent = repr(magnitude).partition("e")
     integer_part, _, fraction = mantissa.partition(".")
     digits = integer_part + ("" if fraction == "0" else fraction)
@@ -35,7 +36,7 @@ def java_double(value: float) -> str:
 
 def parse_double(text: str) -> float | None:
     """Parse a double like Java's `Double.parseDouble`. Return None if `text` is invalid."""
-    text = text.strip("".join(map(chr, range(33))))
+    text = text.strip(_CONTROLS_AND_SPACE)
     if _HEX_DOUBLE.match(text):
         try:
             return float.fromhex(text.rstrip("fFdD"))

@@ -10,6 +10,7 @@ invalid.
 """
 
 import re
+from functools import lru_cache
 
 from faunadb.model.values import Date, Time
 
@@ -19,6 +20,7 @@ _EPOCH = 719_468  # days from 0000-03-01 to 1970-01-01
 _DAY_S = 86_400
 _NANOS = 1_000_000_000
 _OFFSET_MAX_S = 18 * 3600
+_TWO_DIGITS = tuple(f"{number:02}" for number in range(60))
 _YEAR = r"([+-]?\d{4,9})"
 _DATE = re.compile(rf"{_YEAR}-(\d\d)-(\d\d)", re.ASCII)
 _TIME = re.compile(
@@ -83,17 +85,18 @@ def format_time(time: Time) -> str:
     >>> format_time(Time(1_500_000_000)), format_time(Time(0))
     ('1970-01-01T00:00:01.500Z', '1970-01-01T00:00:00Z')
     """
-    seconds, nanos = divmod(time.nanos, _NANOS)
+    return format_nanos(time.nanos)
+
+
+def format_nanos(nanos: int) -> str:
+    """Format a time that is given in nanoseconds since 1970, as `format_time` does."""
+    seconds, nanos = divmod(nanos, _NANOS)
     days, second = divmod(seconds, _DAY_S)
-    minute, second = divmod(second, 60)
-    text = f"{_format_days(days)}T{minute // 60:02}:{minute % 60:02}:{second:02}"
-    if nanos == 0:
-        return text + "Z"
-    if nanos % 1_000_000 == 0:
-        return f"{text}.{nanos // 1_000_000:03}Z"
-    if nanos % 1000 == 0:
-        return f"{text}.{nanos // 1000:06}Z"
-    return f"{text}.{nanos:09}Z"
+    fraction = str(_NANOS + nanos)[1 : 10 if nanos % 1000 else 7 if nanos % 1_000_000 else 4]
+    return (
+        f"{_format_days(days)}T{_TWO_DIGITS[second // 3600]}:{_TWO_DIGITS[second // 60 % 60]}:"
+        f"{_TWO_DIGITS[second % 60]}{'.' + fraction if nanos else ''}Z"
+    )
 
 
 def parse_date(text: str) -> Date | None:
@@ -131,6 +134,7 @@ def parse_time(text: str) -> Time | None:
     return time if TIME_MIN <= time <= TIME_MAX else None
 
 
+@lru_cache(1024)
 def _format_days(days: int) -> str:
     year, month, day = days_to_date(days)
     if 0 <= year <= 9999:

@@ -9,23 +9,19 @@ fragment directly inside an array or object is put in parentheses. A value becom
 (`lexer.placeholder_text`), and an array or object that contains only values becomes one value.
 Template values are always tagged. `arguments` are tagged unless the `x-format` header is `simple`.
 
-Drivers nearly always send a flat list of fragments and values without arguments.
-`_decode_fast_path` handles that shape. All other bodies, including invalid ones, take the general
-path.
-
-Note: msgspec keeps only the last of two duplicate keys. A body that may contain `{"object": ...}`
-is therefore parsed again with the standard library, which exposes the duplicates.
+Note: msgspec keeps only the last of two duplicate keys. A body that may have lost a field of an
+`{"object": ...}` is therefore parsed again with the standard library, which exposes the duplicates.
 """
 
-import itertools
 import json
+import re
 import sys
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any, NoReturn
 
 import msgspec
 
-from faunadb.cache import memoized, text_bytes
 from faunadb.errors import InvalidRequest
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.lexer import placeholder_text
@@ -44,7 +40,9 @@ from faunadb.fql.wire.tagged import (
 _RECURSION_LIMIT = 1000
 _NESTING_CHECK_BYTES = 8 * 1024
 _TOO_DEEP = "JSON exceeds nesting limit"
-_KINDS = ("fql", "value", "array", "object")
+_PLACEHOLDERS = re.compile("\0[0-9]+\0")
+_decode_json = msgspec.json.Decoder().decode
+_encode_json = msgspec.json.Encoder().encode
 _LABELS: dict[type, str] = {
     int: "Integer",
     bool: "Boolean",
@@ -76,63 +74,20 @@ def decode_request(body: bytes | memoryview, form: Format) -> DecodedQuery:
 
     Raises `InvalidRequest` for a malformed body, or `InvalidTemplateValue` for an invalid value.
     """
-    plain = _decode_fast_path(body)
-    if plain is not None:
-        return plain
-    document = _parse(body)
+    document = _parse(bytes(body))
     if not isinstance(document, dict):
         _unexpected(document, "Object")
     if "query" not in document:
         raise InvalidRequest("Invalid request body")
-    template = _Template()
-    template.add(_fold(document["query"], 0))
-    arguments = _decode_arguments(document.get("arguments"), form)
-    return template.finish(arguments)
-
-
-class _PlainValue(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    value: Any
-
-
-class _PlainQuery(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    fql: list[str | _PlainValue]
-
-
-class _PlainRequest(msgspec.Struct, gc=False):
-    query: _PlainQuery
-    arguments: dict[str, Any] | None = None
-
-
-_plain_decoder = msgspec.json.Decoder(_PlainRequest)
-
-
-def _decode_fast_path(body: bytes | memoryview) -> DecodedQuery | None:
-    """Decode a flat list of fragments and values. Return None for any other or invalid body."""
-    try:
-        request = _plain_decoder.decode(body)
-        if request.arguments:
-            return None
-        values: list[RequestValue] = []
-        pieces: list[str | None] = []
-        for part in request.query.fql:
-            if isinstance(part, str):
-                pieces.append(part)
-            else:
-                values.append(decode_tagged(part.value))
-                pieces.append(None)
-        text = _plain_text(tuple(pieces))
-    except (msgspec.MsgspecError, InvalidValue, ValueError, RecursionError):
-        return None
-    return None if text is None else DecodedQuery(text, tuple(values), {})
-
-
-@memoized(lambda pieces: text_bytes(*pieces))
-def _plain_text(pieces: tuple[str | None, ...]) -> str | None:
-    """Join the fragments, with a placeholder for each None. Return None if one contains NUL."""
-    if any(piece is not None and "\0" in piece for piece in pieces):
-        return None
-    count = itertools.count()
-    return "".join([placeholder_text(next(count)) if p is None else p for p in pieces])
+    values: list[RequestValue] = []
+    text = _fold(document["query"], values, 0)
+    if text is None:
+        text = placeholder_text(0)
+    given = document.get("arguments")
+    arguments = {} if given is None or given == {} else _decode_arguments(given, form)
+    if _Invalid in map(type, values):
+        raise InvalidTemplateValue(text, *_diagnostics(text, values))
+    return DecodedQuery(text, tuple(values), arguments)
 
 
 def bad_body(detail: str) -> InvalidRequest:
@@ -161,21 +116,27 @@ def check_nesting(body: bytes) -> None:
         return  # Expected, because the prefix is truncated JSON.
 
 
-def _parse(body: bytes | memoryview) -> Any:
+def _parse(body: bytes) -> Any:
     if not body:
         raise InvalidRequest("No request body provided")
     saved_limit = sys.getrecursionlimit()
-    sys.setrecursionlimit(min(saved_limit, _RECURSION_LIMIT))
+    is_limited = saved_limit > _RECURSION_LIMIT and len(body) > _RECURSION_LIMIT
+    if is_limited:
+        sys.setrecursionlimit(_RECURSION_LIMIT)
     try:
-        document = msgspec.json.decode(body)
-        if b'"object"' in bytes(body):
-            document = json.loads(bytes(body), object_pairs_hook=_keep_duplicate)
+        document = _decode_json(body)
+        # A dropped field takes the quotes of its key with it. Only an escape could add others.
+        if b'"object"' in body and (
+            b"\\u0022" in body or _encode_json(document).count(b'"') != body.count(b'"')
+        ):
+            document = json.loads(body, object_pairs_hook=_keep_duplicate)
     except RecursionError:
         raise bad_body(_TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
         raise InvalidRequest("Invalid request body") from None
     finally:
-        sys.setrecursionlimit(saved_limit)
+        if is_limited:
+            sys.setrecursionlimit(saved_limit)
     return document
 
 
@@ -194,133 +155,115 @@ def _unexpected(found: object, expected: str) -> NoReturn:
 # ---------------------------------------------------------------- folding
 
 
-class _Constant(msgspec.Struct, frozen=True):
-    """A template value, or its decoding `error`, which is reported once its span is known."""
+class _Invalid(msgspec.Struct, frozen=True):
+    """A template value that cannot be decoded. `error` is reported once its span is known."""
 
-    value: RequestValue
-    error: str = ""
-
-
-_Folded = _Constant | list["str | _Constant"]
-"""A decoded template: either one value, or a list of text fragments and values."""
+    error: str
 
 
-def _fold(query: Any, depth: int) -> _Folded:
-    """Decode one Q of the grammar. Excessive nesting is rejected before it overflows the stack."""
-    if isinstance(query, str):
+def _fold(query: Any, values: list[RequestValue], depth: int) -> str | None:
+    """Append the values of one Q of the grammar to `values`, and return its text.
+
+    Return None if the Q is a single value. Excessive nesting is rejected before it overflows the
+    stack.
+    """
+    if type(query) is str:
         if "\0" in query:
             raise bad_body("FQL strings cannot contain NUL characters")
-        return [query]
+        return query
     if not isinstance(query, dict):
         _unexpected(query, "query template")
     if depth > NESTING_LEVELS_MAX:
         raise bad_body(_TOO_DEEP)
-    kind = next(iter(query), None)
-    if len(query) != 1 or kind not in _KINDS:
-        expected = "an object with a single key 'fql', 'value', 'array', or 'object'"
-        raise bad_body(f"Unexpected JSON Object Field Name. Expected {expected}.")
-    content = query[kind]
-    if kind == "value":
-        return _constant(content)
-    if kind == "object":
-        return _fold_object(content, depth)
-    if not isinstance(content, list):
+    if len(query) == 1:
+        if "value" in query:
+            value = query["value"]
+            try:
+                values.append(value if type(value) is str else decode_tagged(value))
+            except InvalidValue as error:
+                values.append(_Invalid(str(error)))
+            return None
+        if "fql" in query:
+            return _fold_fragments(query["fql"], values, depth + 1)
+        if "object" in query:
+            return _fold_object(query["object"], values, depth + 1)
+        if "array" in query:
+            return _fold_array(query["array"], values, depth + 1)
+    expected = "an object with a single key 'fql', 'value', 'array', or 'object'"
+    raise bad_body(f"Unexpected JSON Object Field Name. Expected {expected}.")
+
+
+def _fold_fragments(content: Any, values: list[RequestValue], depth: int) -> str:
+    if type(content) is not list:
         _unexpected(content, "Array Start")
-    parts = [_fold(part, depth + 1) for part in content]
-    return _join(parts) if kind == "fql" else _fold_array(parts)
+    pieces = []
+    for part in content:
+        text = part if type(part) is str and "\0" not in part else _fold(part, values, depth)
+        pieces.append(placeholder_text(len(values) - 1) if text is None else text)
+    return "".join(pieces)
 
 
-def _constant(content: Any) -> _Constant:
-    try:
-        return _Constant(decode_tagged(content))
-    except InvalidValue as error:
-        return _Constant(None, str(error))
+def _fold_array(content: Any, values: list[RequestValue], depth: int) -> str | None:
+    if type(content) is not list:
+        _unexpected(content, "Array Start")
+    elements = _fold_elements(content, values, depth)
+    return None if elements is None else f"[{', '.join(elements)}]"
 
 
-def _join(parts: list[_Folded]) -> _Folded:
-    pieces: list[str | _Constant] = []
-    for part in parts:
-        if isinstance(part, list):
-            pieces.extend(part)
-        else:
-            pieces.append(part)
-    return pieces
-
-
-def _fold_array(parts: list[_Folded]) -> _Folded:
-    constants = [part for part in parts if isinstance(part, _Constant)]
-    if len(constants) == len(parts):
-        return _combine_constants([part.value for part in constants], constants)
-    pieces: list[str | _Constant] = ["["]
-    for nth, part in enumerate(parts):
-        pieces.append(", " if nth else "")
-        pieces.extend(_parenthesised(part))
-    return [*pieces, "]"]
-
-
-def _fold_object(content: Any, depth: int) -> _Folded:
+def _fold_object(content: Any, values: list[RequestValue], depth: int) -> str | None:
     if not isinstance(content, dict):
         _unexpected(content, "Object Start")
-    if isinstance(content, _Object) and content.duplicate is not None:
+    if type(content) is _Object and content.duplicate is not None:
         raise bad_body(f"Duplicate object field `{content.duplicate}`")
-    parts = {key: _fold(part, depth + 1) for key, part in content.items()}
-    constants = [part for part in parts.values() if isinstance(part, _Constant)]
-    if len(constants) == len(parts):
-        values = zip(parts, constants, strict=True)
-        return _combine_constants({key: part.value for key, part in values}, constants)
-    pieces: list[str | _Constant] = ["{ "]
-    for nth, (key, part) in enumerate(parts.items()):
-        pieces.append(f"{', ' if nth else ''}{quote(key)}: ")
-        pieces.extend(_parenthesised(part))
-    return [*pieces, " }"]
+    elements = _fold_elements(content.values(), values, depth)
+    if elements is not None:
+        fields = [f"{quote(key)}: {text}" for key, text in zip(content, elements, strict=True)]
+        return f"{{ {', '.join(fields)} }}"
+    if isinstance(constants := values[-1], list):
+        values[-1] = dict(zip(content, constants, strict=True))
+    return None
 
 
-def _combine_constants(value: RequestValue, parts: list[_Constant]) -> _Constant:
-    return _Constant(value, next((part.error for part in parts if part.error), ""))
+def _fold_elements(
+    parts: Iterable[Any], values: list[RequestValue], depth: int
+) -> list[str] | None:
+    """Return the text of each part, or None if all parts are values.
+
+    In that case, the values are appended as one list, or as the first of them that is invalid.
+    """
+    first = len(values)
+    elements: list[str | int] = []  # text, or the number of a value
+    has_text = False
+    for part in parts:
+        text = _fold(part, values, depth)
+        if text is None:
+            elements.append(len(values) - 1)
+        else:
+            elements.append(f"({text})")
+            has_text = True
+    if has_text:
+        return [item if isinstance(item, str) else placeholder_text(item) for item in elements]
+    constants = values[first:]
+    if _Invalid in map(type, constants):
+        values[first:] = [next(value for value in constants if type(value) is _Invalid)]
+    else:
+        values[first:] = [constants]
+    return None
 
 
-def _parenthesised(part: _Folded) -> list[str | _Constant]:
-    return [part] if isinstance(part, _Constant) else ["(", *part, ")"]
-
-
-class _Template:
-    """A builder for the query text and its list of values."""
-
-    def __init__(self) -> None:
-        self._pieces: list[str] = []
-        self._values: list[RequestValue] = []
-        self._length = 0
-        self._problems: list[Diagnostic] = []
-
-    def add(self, folded: _Folded) -> None:
-        for piece in folded if isinstance(folded, list) else [folded]:
-            if isinstance(piece, str):
-                self._append(piece)
-                continue
-            text = placeholder_text(len(self._values))
-            if piece.error:
-                span = (self._length, self._length + len(text))
-                self._problems.append(Diagnostic(piece.error, span))
-            self._append(text)
-            self._values.append(piece.value)
-
-    def finish(self, arguments: dict[str, RequestValue]) -> DecodedQuery:
-        text = "".join(self._pieces)
-        if self._problems:
-            raise InvalidTemplateValue(text, *self._problems)
-        return DecodedQuery(text, tuple(self._values), arguments)
-
-    def _append(self, text: str) -> None:
-        self._pieces.append(text)
-        self._length += len(text)
+def _diagnostics(text: str, values: list[RequestValue]) -> list[Diagnostic]:
+    """Return the error of each invalid value, located at its placeholder."""
+    return [
+        Diagnostic(value.error, placeholder.span())
+        for value, placeholder in zip(values, _PLACEHOLDERS.finditer(text), strict=True)
+        if type(value) is _Invalid
+    ]
 
 
 # ---------------------------------------------------------------- arguments
 
 
 def _decode_arguments(arguments: Any, form: Format) -> dict[str, RequestValue]:
-    if arguments is None:
-        return {}
     if not isinstance(arguments, dict):
         _unexpected(arguments, "Object")
     decode = decode_simple if form is Format.SIMPLE else decode_tagged

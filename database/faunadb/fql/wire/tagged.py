@@ -38,7 +38,7 @@ from faunadb.fql.wire.result import (
     TokenResult,
 )
 from faunadb.model.doubles import java_double, parse_double
-from faunadb.model.times import format_date, format_time, parse_date, parse_time
+from faunadb.model.times import format_date, format_nanos, format_time, parse_date, parse_time
 from faunadb.model.values import (
     INT_MAX,
     INT_MIN,
@@ -55,6 +55,7 @@ from faunadb.model.values import (
 NESTING_LEVELS_MAX = 250  # Within Python's recursion limit. Drivers send fewer than 20 levels.
 TIME_SENTINEL = b"\x00ts\x00"
 _RAW_TIME = msgspec.Raw(b'"' + TIME_SENTINEL + b'"')
+_TOO_DEEP = "JSON exceeds nesting limit"
 _DIGITS = re.compile(r"[+-]?\d{1,20}", re.ASCII)
 
 
@@ -99,9 +100,29 @@ RequestValue = object
 # ---------------------------------------------------------------- decoding
 
 
-def decode_tagged(json: object) -> RequestValue:
-    """Decode parsed JSON in the tagged format. Raises `InvalidValue`."""
-    return _decode_tagged(json, 0)
+def decode_tagged(json: Any, depth: int = 0) -> RequestValue:
+    """Decode parsed JSON in the tagged format, nested `depth` levels. Raises `InvalidValue`."""
+    if isinstance(json, dict):
+        if depth > NESTING_LEVELS_MAX:
+            raise InvalidValue(_TOO_DEEP)
+        for key in json:
+            if key[:1] == "@":
+                if len(json) > 1:
+                    raise InvalidValue("too many keys in tagged value")
+                content, scalar = json[key], _SCALARS.get(key)
+                if scalar is None:
+                    return _decode_container_tag(key, content, depth)
+                if type(content) is not str:
+                    raise InvalidValue(f"{key} requires a string value")
+                return scalar(content)
+        return _decode_fields(json, depth)
+    if type(json) is list:
+        if depth > NESTING_LEVELS_MAX:
+            raise InvalidValue(_TOO_DEEP)
+        return [item if type(item) is str else decode_tagged(item, depth + 1) for item in json]
+    if type(json) is str or json is None or type(json) is bool:
+        return json
+    raise InvalidValue("numbers must be tagged")
 
 
 def decode_simple(json: object) -> RequestValue:
@@ -109,25 +130,11 @@ def decode_simple(json: object) -> RequestValue:
     return _decode_simple(json, 0)
 
 
-def _decode_tagged(json: object, depth: int) -> RequestValue:
-    if isinstance(json, str) or json is None or isinstance(json, bool):
-        return json
-    if isinstance(json, dict):
-        _check_depth(depth)
-        for key in json:
-            if key[:1] == "@":
-                if len(json) > 1:
-                    raise InvalidValue("too many keys in tagged value")
-                return _decode_tag(key, json[key], depth)
-        return _decode_fields(json, depth)
-    if not isinstance(json, list):
-        raise InvalidValue("numbers must be tagged")
-    _check_depth(depth)
-    return [_decode_tagged(element, depth + 1) for element in json]
-
-
 def _decode_fields(json: dict[str, Any], depth: int) -> dict[str, RequestValue]:
-    return {key: _decode_tagged(value, depth + 1) for key, value in json.items()}
+    return {
+        key: value if type(value) is str else decode_tagged(value, depth + 1)
+        for key, value in json.items()
+    }
 
 
 def _decode_simple(json: object, depth: int) -> RequestValue:
@@ -135,29 +142,20 @@ def _decode_simple(json: object, depth: int) -> RequestValue:
         return as_float(json)
     if not isinstance(json, list | dict):
         return json
-    _check_depth(depth)
+    if depth > NESTING_LEVELS_MAX:
+        raise InvalidValue(_TOO_DEEP)
     if isinstance(json, list):
         return [_decode_simple(element, depth + 1) for element in json]
     return {key: _decode_simple(value, depth + 1) for key, value in json.items()}
 
 
-def _check_depth(depth: int) -> None:
-    if depth > NESTING_LEVELS_MAX:
-        raise InvalidValue("JSON exceeds nesting limit")
-
-
-def _decode_tag(tag: str, content: object, depth: int) -> RequestValue:
-    scalar = _SCALARS.get(tag)
-    if scalar is not None:
-        if not isinstance(content, str):
-            raise InvalidValue(f"{tag} requires a string value")
-        return scalar(content)
+def _decode_container_tag(tag: str, content: object, depth: int) -> RequestValue:
     if tag == "@object":
         if not isinstance(content, dict):
             raise InvalidValue("@object requires an object value")
         return _decode_fields(content, depth + 1)
     if tag in {"@doc", "@ref"}:
-        return _decode_document(tag, _decode_tagged(content, depth + 1))
+        return _decode_document(tag, decode_tagged(content, depth + 1))
     raise InvalidValue(f"invalid tag '{tag}'")
 
 
@@ -271,13 +269,8 @@ def encode_result(result: Result, form: Format) -> bytes:
     Raises `value_too_large` if the tree is nested too deeply.
     """
     try:
-        match form:
-            case Format.TAGGED:
-                return _json(_tagged(result))
-            case Format.SIMPLE:
-                return _json(_simple(result))
-            case Format.DECORATED:
-                return _encode_decorated(result)
+        build_tree = _TREE_BUILDERS.get(form)
+        return _encode_decorated(result) if build_tree is None else _json(build_tree(result))
     except RecursionError:
         message = "Value too large: the result is nested too deeply."
         raise QueryError("value_too_large", message) from None
@@ -321,7 +314,7 @@ def fill_transaction_time(response: bytes, ts: int) -> bytes:
     """Replace each `TIME_SENTINEL` with the formatted time `ts` (microseconds)."""
     if TIME_SENTINEL not in response:
         return response
-    return response.replace(TIME_SENTINEL, format_time(Time.from_micros(ts)).encode())
+    return response.replace(TIME_SENTINEL, format_nanos(ts * 1000).encode())
 
 
 def _unqualified(name: str) -> str:
@@ -329,45 +322,45 @@ def _unqualified(name: str) -> str:
     return name.rpartition(".")[2]
 
 
+_UNTAGGED_TYPES = frozenset({str, bool, type(None)})
+
+
 def _tagged(value: Any) -> Any:
-    """Build the tagged JSON tree. Scalars are tested first because they are the most common."""
+    """Build the tagged JSON tree."""
     kind = type(value)
-    if value is None or kind is str or kind is bool:
-        return value
-    if kind is int:
-        tag = "@int" if INT_MIN <= value <= INT_MAX else "@long"
-        return {tag: str(value)}
-    if kind is dict:
-        return _tagged_fields(value)
-    if kind is list:
-        return [_tagged(element) for element in value]
-    encode = _TAGGED.get(kind)
-    assert encode is not None, f"{kind.__name__} is not a result type"
-    return encode(value)
+    return value if kind in _UNTAGGED_TYPES else _TAGGED[kind](value)
 
 
-def _tagged_fields(fields: dict[str, Any]) -> dict[str, Any]:
-    encoded = {key: _tagged(value) for key, value in fields.items()}
-    if any(key[:1] == "@" for key in encoded):
+def _tagged_array(values: list[Any]) -> list[Any]:
+    if _UNTAGGED_TYPES.issuperset(map(type, values)):
+        return values
+    return [v if type(v) in _UNTAGGED_TYPES else _TAGGED[type(v)](v) for v in values]
+
+
+def _tagged_object(
+    fields: dict[str, Any], metadata: dict[str, Any] | None = None
+) -> dict[str, Any]:
+    """Encode an object. `metadata` holds fields that come first and are already encoded."""
+    encoded = fields.copy() if metadata is None else metadata | fields
+    for key, value in fields.items():
+        if type(value) not in _UNTAGGED_TYPES:
+            encoded[key] = _TAGGED[type(value)](value)
+    if "@" in "".join(fields) and any(key[:1] == "@" for key in fields):
         return {"@object": encoded}
     return encoded
 
 
 def _ts(ts: int | None) -> Any:
-    return _RAW_TIME if ts is None else format_time(Time.from_micros(ts))
+    return _RAW_TIME if ts is None else format_nanos(ts * 1000)
 
 
 def _tagged_document(doc: DocumentResult) -> dict[str, Any]:
-    encoded: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
-    encoded["coll"] = {"@mod": _unqualified(doc.coll)}
-    encoded["ts"] = {"@time": _ts(doc.ts)}
+    metadata: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
+    metadata["coll"] = {"@mod": _unqualified(doc.coll)}
+    metadata["ts"] = {"@time": _ts(doc.ts)}
     if doc.ttl is not None:
-        encoded["ttl"] = {"@time": format_time(doc.ttl)}
-    for key, value in doc.fields.items():
-        encoded[key] = _tagged(value)
-    if any(key[:1] == "@" for key in doc.fields):
-        return {"@doc": {"@object": encoded}}
-    return {"@doc": encoded}
+        metadata["ttl"] = {"@time": format_time(doc.ttl)}
+    return {"@doc": _tagged_object(doc.fields, metadata)}
 
 
 def _tagged_reference(ref: ReferenceResult) -> dict[str, Any]:
@@ -396,6 +389,9 @@ def _base64(value: bytes) -> str:
 
 
 _TAGGED: dict[type, Callable[[Any], Any]] = {
+    int: lambda value: {"@int" if INT_MIN <= value <= INT_MAX else "@long": str(value)},
+    dict: _tagged_object,
+    list: _tagged_array,
     Long: lambda value: {"@long": str(int(value))},
     float: lambda value: {"@double": java_double(value)},
     bytes: lambda value: {"@bytes": _base64(value)},
@@ -470,6 +466,9 @@ _SIMPLE: dict[type, Callable[[Any], Any]] = {
     EventSourceResult: lambda value: _token(value.token),
     OpaqueResult: lambda value: value.text,
 }
+
+
+_TREE_BUILDERS = {Format.TAGGED: _tagged, Format.SIMPLE: _simple}
 
 
 def _encode_decorated(result: Result) -> bytes:

@@ -174,3 +174,11 @@ def test_arbitrary_bytes_are_decoded_or_rejected(body: bytes) -> None:
         decode_request(body, Format.TAGGED)
     except (InvalidRequest, InvalidTemplateValue):
         return
+
+
+def test_duplicate_field_is_found_despite_escaped_quotes() -> None:
+    """The escapes decode to as many quotes as the dropped field had."""
+    body = rb'{"query":{"object":{"a":"1","a":{"value":"\u0022\u0022\u0022\u0022"}}}}'
+
+    with pytest.raises(InvalidRequest, match="Duplicate object field `a`"):
+        decode_request(body, Format.TAGGED)
