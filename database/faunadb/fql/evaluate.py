@@ -37,10 +37,10 @@ from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.wire.result import IdResult, Result
 from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
-from faunadb.model.values import Ref
+from faunadb.model.values import Date, Long, Ref, Time
 
 STEPS_PER_COMPUTE_OP = 50
-_UNCONVERTED_TYPES = frozenset({str, int, float, bool, type(None)})
+_UNCONVERTED_TYPES = frozenset({str, int, Long, float, bool, type(None), bytes, Time, Date})
 
 
 class Stats(msgspec.Struct, frozen=True):
@@ -138,6 +138,8 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
 def _placeholder_values(rt: Runtime, program: Program, arguments: Sequence[Any]) -> list[Any]:
     """Decode the placeholder values, raising `InvalidQuery` at the first invalid one."""
     assert len(arguments) == len(program.placeholder_spans)
+    if _UNCONVERTED_TYPES.issuperset(map(type, arguments)):
+        return list(arguments)
     values: list[Any] = []
     for value in arguments:
         try:
@@ -164,13 +166,19 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
 
     Raises `ValueRefused` if it names a module, collection or definition that does not exist.
     """
-    if type(value) in _UNCONVERTED_TYPES:
+    kind = type(value)
+    if kind in _UNCONVERTED_TYPES:
         return value
+    if kind is dict:
+        return {
+            key: item if type(item) in _UNCONVERTED_TYPES else decode_argument(rt, item)
+            for key, item in value.items()
+        }
+    if kind is list:
+        if _UNCONVERTED_TYPES.issuperset(map(type, value)):
+            return value
+        return [decode_argument(rt, item) for item in value]
     match value:
-        case list():
-            return [decode_argument(rt, item) for item in value]
-        case dict():
-            return {key: decode_argument(rt, item) for key, item in value.items()}
         case ModuleArgument(name=name):
             return module_argument(rt, name)
         case DocumentArgument():

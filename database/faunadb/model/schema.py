@@ -185,7 +185,7 @@ class FunctionDefinition(msgspec.Struct, frozen=True):
     written_by: str = "admin"
 
 
-class Schema(msgspec.Struct, frozen=True):
+class Schema(msgspec.Struct, frozen=True, dict=True):
     """The definitions of one database at one schema version.
 
     `version` is the timestamp of the last schema change in microseconds, or 0 if there is none.
@@ -200,6 +200,24 @@ class Schema(msgspec.Struct, frozen=True):
     names: Mapping[str, CollectionDefinition | FunctionDefinition]
     roles: Mapping[str, Fields] = {}
     size_bytes: int = 0
+
+    def privileges(self, role: str) -> Mapping[str, Sequence[Fields]]:
+        """Return the `actions` objects of a role by resource name. An unknown role has none."""
+        found = self._privileges.get(role)
+        if found is None:
+            if role not in self.roles:
+                return {}
+            found, listed = {}, self.roles[role].get("privileges")
+            for privilege in listed if isinstance(listed, list) else [listed]:
+                match privilege:
+                    case {"resource": str(resource), "actions": dict(actions)} if resource:
+                        found.setdefault(resource, []).append(actions)
+            self._privileges[role] = found
+        return found
+
+    @cached_property
+    def _privileges(self) -> dict[str, dict[str, list[Fields]]]:
+        return {}
 
 
 EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})

@@ -36,7 +36,12 @@ from faunadb.fql.executor.member_access import (
 from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.calls import call_value, is_callable
 from faunadb.fql.runtime.display import checked_string, display, type_name
-from faunadb.fql.runtime.documents import missing_document_error, read_existing
+from faunadb.fql.runtime.documents import (
+    SPECIAL_FIELDS,
+    missing_document_error,
+    read_existing,
+    user_field,
+)
 from faunadb.fql.runtime.errors import null_access, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
 from faunadb.fql.runtime.registry import METHODS
@@ -86,6 +91,7 @@ from faunadb.fql.syntax.nodes import (
 )
 from faunadb.fql.syntax.nodes import Lambda as LambdaNode
 from faunadb.fql.syntax.unparse import unparse
+from faunadb.model.schema import USER_COLLECTION_MIN
 
 _DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
 
@@ -463,6 +469,7 @@ _NAME_ERRORS = ("invalid_function_invocation", "invalid_null_access")
 
 def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
     name, site = link.name, scope.site(link.span)
+    is_user_field = name not in SPECIAL_FIELDS and name not in METHODS[Doc]
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
@@ -471,9 +478,11 @@ def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
         if rt.hints is not None and type(this) is Doc:
             rt.hints.on_field_read(rt, this, name, site)
         try:
-            scan = this.scan if type(this) is Doc else None
-            if scan is None or (value := scan.field(rt, this, name)) is NOT_SCANNED:
+            if type(this) is not Doc:
                 value = get_member(rt, this, name)
+            elif this.scan is None or (value := this.scan.field(rt, this, name)) is NOT_SCANNED:
+                is_plain = is_user_field and this.coll >= USER_COLLECTION_MIN
+                value = (user_field if is_plain else get_member)(rt, this, name)
         except QueryError as error:
             if error.span == NO_SPAN and type(this) is Doc and error.code in _RECEIVER_ERRORS:
                 raise with_site(error, scope.site(receiver.span)) from None
@@ -533,7 +542,9 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
         table = methods_for(kind) if kind is not Doc else None
         method = table.get(name) if table is not None else None
         function = resolve(rt, this) if method is None else None
-        args = [argument(rt, frame) for argument in codes]
+        args = []
+        for argument in codes:
+            args.append(argument(rt, frame))  # noqa: PERF401 - a comprehension costs a call
         try:
             if method is None:
                 value = call_value(rt, function, args)

@@ -7,7 +7,7 @@ Note: a missing field is checked as null. Stored objects never contain null fiel
 
 from typing import Any
 
-from faunadb.cache import code_bytes, memoized
+from faunadb.cache import MEMO, code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.documents.type_errors import find_field_mismatches, find_mismatches
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
@@ -19,7 +19,7 @@ from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.fql.syntax.nodes import Type, TypeObject
 from faunadb.fql.syntax.parser import parse_schema_type
 from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.schema import CollectionDefinition
+from faunadb.model.schema import CollectionDefinition, FieldDefinition
 
 Fields = dict[str, Any]
 
@@ -39,9 +39,20 @@ def _field_types(rt: Runtime, definition: CollectionDefinition) -> dict[str, Typ
     """Return the type of each defined field. A query looks them up once for each definition."""
     known = rt.field_types.get(definition.id)
     if known is None or known[0] is not definition:
-        types = {field.name: _stored_type(rt, field.signature) for field in definition.fields}
-        known = rt.field_types[definition.id] = definition, types
+        known = rt.field_types[definition.id] = definition, _parsed_fields(rt, definition.fields)
     return known[1]
+
+
+def _parsed_fields(rt: Runtime, fields: tuple[FieldDefinition, ...]) -> dict[str, Type]:
+    """Parse the types of `fields`, with caching between queries."""
+    key = _parsed_fields, fields
+    types: dict[str, Type] | None = MEMO.get(key)
+    if types is None:
+        types = {field.name: _stored_type(rt, field.signature) for field in fields}
+        size_bytes = sum(code_bytes(f.signature) + text_bytes(f.name, f.default) for f in fields)
+        if size_bytes < MEMO.bytes_max // 16:  # otherwise it would evict too many others
+            MEMO.put(key, types, size_bytes)
+    return types
 
 
 def check_fields(
@@ -86,7 +97,8 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     An explicit null is kept. An absent field of an object type is created, with its nested
     defaults.
     """
-    filled, field_types = dict(provided), _field_types(rt, definition)
+    filled = dict(provided)
+    field_types = _field_types(rt, definition) if definition.fields else {}
     for field in definition.fields:
         field_path = (field.name,)
         field_type = field_types[field.name]

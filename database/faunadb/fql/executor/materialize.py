@@ -8,6 +8,7 @@ Note: materializing reads pages, documents and computed fields. It is therefore 
 evaluation: it uses the query's budget, and its errors are the query's errors.
 """
 
+from collections.abc import Iterable
 from typing import Any
 
 from faunadb.fql.executor.cursors import encode_cursor, encode_event_source
@@ -49,25 +50,21 @@ def materialize(
 ) -> Result:
     """Return the result tree for `value`. `set_depth` counts the sets that enclose it."""
     kind = type(value)
-    if kind is str and len(value) > 64:
-        rt.charge(len(value) >> 6)
     if kind in _PLAIN:
+        if kind is str and len(value) > 64:
+            rt.charge(len(value) >> 6)
         return value
-    if kind is dict or kind is list:
-        rt.charge(1 + (len(value) >> 2))
-    else:
-        rt.charge(1)
     if kind is dict:
-        return {
-            key: materialize(rt, item, set_depth, in_document=in_document)
-            for key, item in value.items()
-        }
+        return _container(rt, value.copy(), value.items(), set_depth, in_document=in_document)
     if kind is list:
-        return [materialize(rt, item, set_depth, in_document=in_document) for item in value]
+        return _container(rt, value.copy(), enumerate(value), set_depth, in_document=in_document)
+    if kind is Doc and not in_document:
+        return _document(rt, value, set_depth)
+    rt.charge(1)
     if kind is Id:
         return IdResult(value.value)
     if kind is Doc:
-        return _reference(rt, value) if in_document else _document(rt, value, set_depth)
+        return _reference(rt, value)
     if isinstance(value, SetValue):
         return _set(rt, value, set_depth, in_document=in_document)
     match value:
@@ -81,16 +78,34 @@ def materialize(
     return OpaqueResult(debug(rt, value))
 
 
+def _container(
+    rt: Runtime,
+    result: Any,
+    items: Iterable[tuple[Any, Any]],
+    set_depth: int,
+    *,
+    in_document: bool,
+) -> Any:
+    """Replace the `items` of the object or array `result` that are not plain, and return it."""
+    rt.charge(1 + (len(result) >> 2))
+    for key, item in items:
+        kind = type(item)
+        if kind is str:
+            if len(item) > 64:
+                rt.charge(len(item) >> 6)
+        elif kind not in _PLAIN:
+            result[key] = materialize(rt, item, set_depth, in_document=in_document)
+    return result
+
+
 def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     document = read(rt, doc)
     coll = collection_name(rt, doc.coll)
     if document is None:
+        rt.charge(1)
         return _reference_result(doc, coll, missing_cause(rt, doc))
     known = all_fields(rt, doc, document)
-    rt.charge(len(known) >> 2)
-    fields = {
-        key: materialize(rt, value, set_depth, in_document=True) for key, value in known.items()
-    }
+    fields = _container(rt, known, known.items(), set_depth, in_document=True)
     name = None
     if doc.name is not None:
         name = str(document.data.get("name", doc.name))

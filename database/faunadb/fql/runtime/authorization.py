@@ -120,11 +120,11 @@ def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None)
     if context.role:
         return _built_in_role_allows(context.role, "read", document.coll)
     action = _read_action(rt, at)
-    if _owner_may(context, action, document):
-        return True
     grant = _collection_grant(rt, action, document.coll)
-    if grant.always or grant.never:
-        return grant.always
+    if grant.always or _owner_may(context, action, document):
+        return True
+    if grant.never:
+        return False
     cached = doc.read_decision
     if cached is not None and cached[0] is context.roles and cached[1] is document:
         return cached[2]
@@ -202,8 +202,11 @@ def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> 
     """Return whether the caller may call a user-defined function with `args`."""
     if rt.context.role:
         return rt.context.role in ("admin", "server")
-    names = (function.name, function.alias)
-    return _grant_allows(rt, _cached_grant(rt, "call", names, -function.id), args)
+    key = (rt.context.roles, "call", -function.id)
+    grant = rt.grants.get(key)
+    if grant is None:
+        grant = rt.grants[key] = _find_grant(rt, "call", (function.name, function.alias))
+    return _grant_allows(rt, grant, args)
 
 
 def may_ever_write(context: Context, schema: Schema) -> bool:
@@ -216,8 +219,9 @@ def may_ever_write(context: Context, schema: Schema) -> bool:
     return any(
         allowed and action not in READ_ACTIONS and action != "unrestricted_read"
         for role in context.roles
-        for privilege in as_object_list(schema.roles.get(role, {}).get("privileges"))
-        for action, allowed in (privilege.get("actions") or {}).items()
+        for privileges in schema.privileges(role).values()
+        for actions in privileges
+        for action, allowed in actions.items()
     )
 
 
@@ -246,44 +250,40 @@ def _built_in_role_allows(role: str, action: str, coll: int) -> bool:
 
 
 def _collection_grant(rt: Runtime, action: str, coll: int) -> Grant:
-    role = rt.context.role
-    if role:
-        return ALLOW_ALL if _built_in_role_allows(role, action, coll) else DENY_ALL
-    if rt.context.capped and coll in ADMIN_ONLY_COLLECTIONS:
+    """Return the combined grant of the current roles, which is computed once per query."""
+    context = rt.context
+    if context.role:
+        return ALLOW_ALL if _built_in_role_allows(context.role, action, coll) else DENY_ALL
+    if context.capped and coll in ADMIN_ONLY_COLLECTIONS:
         return DENY_ALL
-    system = SYSTEM_NAMES.get(coll)  # type: ignore[call-overload]
-    if system is not None:
-        return _cached_grant(rt, action, (str(system), None), coll)
-    definition = rt.schema.collections.get(coll)
-    if definition is None:
-        return DENY_ALL
-    return _cached_grant(rt, action, (definition.name, definition.alias), coll)
+    key = (context.roles, action, coll)
+    grant: Grant | None = rt.grants.get(key)
+    if grant is None:
+        definition = rt.schema.collections.get(coll)
+        if definition is not None:
+            grant = _find_grant(rt, action, (definition.name, definition.alias))
+        else:
+            grant = _find_grant(rt, action, (SYSTEM_NAMES.get(coll),))  # type: ignore[call-overload]
+        rt.grants[key] = grant
+    return grant
 
 
-def _cached_grant(rt: Runtime, action: str, names: tuple[str, str | None], number: int) -> Grant:
-    """Return the combined grant of the caller's roles, computed once per query."""
-    key = (rt.context.roles, action, number)
-    found = rt.grants.get(key)
-    if found is None:
-        found = rt.grants[key] = _find_grant(rt, action, names)
-    return found
-
-
-def _find_grant(rt: Runtime, action: str, names: tuple[str, str | None]) -> Grant:
-    always, predicates = False, []
+def _find_grant(rt: Runtime, action: str, names: tuple[str | None, ...]) -> Grant:
+    """Combine the privileges of the current roles for a resource that has any of `names`."""
+    predicates = []
     for role in rt.context.roles:
-        privileges = as_object_list(rt.schema.roles.get(role, {}).get("privileges"))
+        privileges = rt.schema.privileges(role)
         rt.charge(1 + len(privileges) // 16)
-        for privilege in privileges:
-            if privilege.get("resource") not in names or privilege.get("resource") is None:
-                continue
-            actions = privilege.get("actions")
-            allowed = actions.get(action) if isinstance(actions, dict) else None
-            if allowed is True:
-                always = True
-            elif isinstance(allowed, str):
-                predicates.append(rt.compiler.function(allowed, f"*{action}*"))
-    return Grant(always, tuple(predicates))
+        for name in names:
+            for actions in privileges.get(name or "", ()):
+                allowed = actions.get(action)
+                if allowed is True:
+                    return ALLOW_ALL
+                if isinstance(allowed, str):
+                    predicates.append(allowed)
+    source = f"*{action}*"
+    codes = [rt.compiler.function(text, source) for text in predicates]
+    return Grant(always=False, predicates=tuple(codes))
 
 
 def as_object_list(value: Any) -> list[dict[str, Any]]:

@@ -33,6 +33,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import (
     DATABASES,
+    USER_COLLECTION_MIN,
     CollectionDefinition,
     FunctionDefinition,
     IndexStatus,
@@ -62,20 +63,26 @@ MODULES = {name: Module(name) for name in SYSTEM_NAMES.values()}
 DELETED_COLLECTION = Module("Collection.Deleted")
 # `ttl` is listed because it is exposed from the document's metadata instead of its data.
 HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "written_by", "ttl"})
+# The types of the stored values that can differ from their run-time values.
+_CONVERTED_TYPES = frozenset({Ref, TransactionTime, dict, list})
 
 
 def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
     """Convert a stored value into a run-time value, turning each `Ref` into a `Doc` at time
-    `at`.
+    `at`. A container that has nothing to convert is returned itself.
     """
     kind = type(value)
     if kind is Ref:
         return Doc(value.coll, value.id, at, author=rt.context)
     if kind is dict:
         rt.charge(1 + (len(value) >> 2))
+        if _CONVERTED_TYPES.isdisjoint(map(type, value.values())):
+            return value
         return {key: from_stored(item, rt, at) for key, item in value.items()}
     if kind is list:
         rt.charge(1 + (len(value) >> 2))
+        if _CONVERTED_TYPES.isdisjoint(map(type, value)):
+            return value
         return [from_stored(item, rt, at) for item in value]
     return value
 
@@ -168,7 +175,8 @@ def read_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
     """Return the version of `doc` at `at`, or None if it is missing or unreadable."""
     if rt.effect_limit < READ:
         rt.require_effect(READ, "Reading a document")
-    document = _lookup_at(rt, doc, at)
+    is_cached = doc.epoch == rt.epoch and doc.version_at == at
+    document = doc.version if is_cached else _lookup_at(rt, doc, at)
     if document is None or may_read(rt, doc, document, at):
         return document
     if doc.name is not None:
@@ -261,6 +269,14 @@ def resolve_txn_time(document: Document, value: Any) -> Any:
     return value
 
 
+def _field_value(rt: Runtime, doc: Doc, document: Document, stored: Any) -> Any:
+    """Return the run-time value of the part `stored` of `document`."""
+    value = from_stored(stored, rt, doc.at)
+    if value is stored and type(value) is not TransactionTime:
+        return value
+    return resolve_txn_time(document, value)
+
+
 def computed_field_names(rt: Runtime, coll: int) -> tuple[str, ...]:
     definition = rt.schema.collections.get(coll)
     if definition is None:
@@ -293,6 +309,8 @@ def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
     """Return the field `name` of `doc`. The caller has already checked for a method of that
     name.
     """
+    if name not in SPECIAL_FIELDS and doc.coll >= USER_COLLECTION_MIN:
+        return user_field(rt, doc, name)
     if name == "id" and doc.name is None:
         return Id(doc.id)
     if name == "name" and doc.name is not None:
@@ -316,20 +334,23 @@ def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
             return document.ttl
     if doc.coll in SYSTEM_NAMES:
         return system_field(rt, doc, document, name)
+    return _field_value(rt, doc, document, document.data) if name == "data" else None
+
+
+def user_field(rt: Runtime, doc: Doc, name: str) -> Any:
+    """Return the stored or computed field `name` of a user document, for no special `name`."""
+    if rt.effect_limit < READ:
+        rt.require_effect(READ, "Reading a field")
+    document = read_at(rt, doc, doc.at if doc.at is not None else rt.at)
+    if document is None:
+        raise missing_document_error(rt, doc, name)
     definition = rt.schema.collections.get(doc.coll)
-    if definition is not None and definition.computed_fields:
+    if definition is not None:
         for computed_field in definition.computed_fields:
             if computed_field.name == name:
                 return compute_field(rt, doc, definition, name)
-    if name == "data":
-        return resolve_txn_time(document, from_stored(document.data, rt, doc.at))
-    if name in SPECIAL_FIELDS:
-        return None
     value = document.data.get(name)
-    kind = type(value)
-    if kind is str or kind is int:
-        return value
-    return resolve_txn_time(document, from_stored(value, rt, doc.at))
+    return _field_value(rt, doc, document, value) if type(value) in _CONVERTED_TYPES else value
 
 
 def system_field(rt: Runtime, doc: Doc, document: Document, name: str) -> Any:
@@ -416,16 +437,14 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     if definition is not None:
         for computed_field in definition.computed_fields:
             fields[computed_field.name] = compute_field(rt, doc, definition, computed_field.name)
-    names = frozenset(fields)
-    clashing = {}
-    for key, stored in document.data.items():
-        value = stored
-        if type(value) is not str and type(value) is not int:
-            value = resolve_txn_time(document, from_stored(value, rt, doc.at))
-        if key in SPECIAL_FIELDS or key in names:
-            clashing[key] = value
-        else:
-            fields[key] = value
+    stored = document.data.copy()
+    for key, value in document.data.items():
+        if type(value) in _CONVERTED_TYPES:
+            stored[key] = _field_value(rt, doc, document, value)
+    if not fields and SPECIAL_FIELDS.isdisjoint(stored):
+        return stored
+    clashing = {k: stored.pop(k) for k in document.data if k in SPECIAL_FIELDS or k in fields}
+    fields |= stored
     if clashing:
         fields["data"] = clashing
     return fields

@@ -249,7 +249,7 @@ def _static_type(signature: str) -> str:
 class Method:
     """A built-in function, called with its receiver and its evaluated arguments."""
 
-    __slots__ = ("_only", "effect", "implementation", "name", "overloads")
+    __slots__ = ("_coerce_single", "_only", "effect", "implementation", "name", "overloads")
 
     def __init__(
         self, name: str, effect: int, overloads: tuple[Overload, ...], run: Implementation
@@ -259,6 +259,9 @@ class Method:
         self.overloads = overloads
         self.implementation = run
         self._only = overloads[0] if len(overloads) == 1 and not overloads[0].variadic else None
+        # The whole check of a function with one parameter that is not a callback.
+        only = self._only
+        self._coerce_single = only.coercers[0] if only and only.arities == (None,) else None
 
     def __call__(self, rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
         rt.steps_left -= 1
@@ -270,6 +273,9 @@ class Method:
                 rt.require_effect(self.effect, f"`{self.name}`")
             if only.unchecked:
                 return self.implementation(rt, this, *args)
+            coerce = self._coerce_single
+            if coerce is not None and (value := coerce(args[0])) is not MISMATCH:
+                return self.implementation(rt, this, value)
             return self.implementation(rt, this, *self._convert(rt, only, args))
         overload = self._select(args)
         if self.effect > rt.effect_limit:
