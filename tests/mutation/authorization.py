@@ -8,6 +8,7 @@ RANDOM = (
 )
 
 AUDIT = "tests/unit/faunadb/node/test_audit.py"
+CALLERS = "tests/unit/faunadb/node/query/test_caller_cache.py"
 
 SCANS = "tests/unit/faunadb/fql/test_scans.py::test_scans_match_plain_evaluation"
 
@@ -53,6 +54,20 @@ MUTATIONS = (
         old="            if not migrated_before_us or ",
         new="            if True or ",
         test=SCANS,
+    ),
+    Mutation(
+        name="cached caller outlives its key",
+        file="store/saved_view.py",
+        old="if reader.first(prefix + suffix, end) != found:",
+        new="if False:",
+        test=f"{CALLERS}::test_key_is_revoked_at_tip_and_in_applied_state",
+    ),
+    Mutation(
+        name="cached caller adds nothing to the read set",
+        file="store/buffer.py",
+        old="        self._points |= saved.points\n",
+        new="",
+        test=f"{CALLERS}::test_write_of_cached_caller_in_worker_conflicts_with_revocation",
     ),
     Mutation(
         name="followers write audit entries too",

@@ -36,7 +36,7 @@ from faunadb.model.codec import (
     Transaction,
     decode_payload,
 )
-from faunadb.model.schema import ROOT, Schema
+from faunadb.model.schema import Schema
 from faunadb.node.leader import Tip
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
@@ -323,8 +323,15 @@ class AppliedState:
         self._workers.cancel(query)
 
     def is_read_only(self, query: Query) -> bool:
+        database = self.tenant_of(query.caller).database
+        schema = None if database is None else self._schemas.cached_latest(database)
+        if schema is not None:
+            try:
+                return self._is_read_only_in(schema, query)
+            except InvalidRequest:
+                pass  # The tenant can outlive its secret, and an invalid secret takes precedence.
         try:
-            schema = self._schema_for(query.caller)
+            schema = self._schema_at(query.caller, self.last_ts)
         except OverBudget:
             return True  # `read_at` reroutes the query unless it can prove that
         if schema is None:
@@ -454,7 +461,7 @@ class AppliedState:
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
         prepared = self._engine.programs.prepare(
-            query, view.schema, budget, typechecked=context.typechecked
+            query, view.schema, budget, typechecked=context.typechecked, is_last_use=True
         )
         if isinstance(prepared, QueryResponse):
             return prepared
@@ -471,12 +478,6 @@ class AppliedState:
     ) -> tuple[list[Change], bool] | None:
         stored_ts = self._machine.record.last_ts
         return self._change_cache.changes(key_range, after, stored_ts, through_ts, spend)
-
-    def _schema_for(self, caller: Caller) -> Schema | None:
-        """Return the latest schema of the caller's database, as `_schema_at` does."""
-        is_root = caller.claim is None and not caller.path
-        schema = self._schemas.cached_latest(ROOT) if is_root else None
-        return schema or self._schema_at(caller, self.last_ts)
 
     def _schema_at(self, caller: Caller, ts: int) -> Schema | None:
         """Return the schema of the caller's database, or None if the caller cannot access it.

@@ -229,7 +229,7 @@ class LeaderTip:
 
     def close(self) -> None:
         self.end_view()
-        self._engine.programs.clear()
+        self._engine.forget_uncommitted()
 
     def _root(self, reader: Reader, schema_reader: Reader, ts: int) -> QueryView:
         """Return a view of the tip, in the root database. Both readers must read the tip."""

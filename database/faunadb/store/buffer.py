@@ -22,6 +22,7 @@ from faunadb.store.index_entries import Entry
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import BUFFERED, LIVE, Pair, Version
 from faunadb.store.keyspace.ports import Reader
+from faunadb.store.saved_view import SavedView
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three length fields.
@@ -168,6 +169,14 @@ class Buffer:
         """Add [start, end) to the read set, for a read that bypasses this buffer."""
         if start < end:
             self._spans.append(_Span(start, end))
+
+    def take_over_reads(self, saved: SavedView) -> None:
+        """Add the reads of `saved` to the read set, as if this query had made them."""
+        self._points |= saved.points
+        for start, end in saved.ranges:
+            self.record_range_read(start, end)
+        if saved.valid_before is not None:
+            self.valid_before = min(saved.valid_before, self.valid_before or saved.valid_before)
 
     def is_never_written(self, start: bytes, end: bytes) -> bool:
         """Return True if [start, end) contains no version of any age, stored or buffered."""

@@ -54,6 +54,7 @@ from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.rows import DocumentRows, IndexRows
+from faunadb.store.saved_view import SavedView, look_up
 
 # About 400 days, chosen so that the hour, minute and second differ too.
 TIME_PROBE_OFFSET_US = 34_587_197_123_457
@@ -145,6 +146,44 @@ class QueryView:
             generate_id=self._generate_id,
             computer=self._computer,
         )
+
+    def save(self, lookups_max: int) -> SavedView | None:
+        """Return the state of a view without writes, or None if it has made too many lookups."""
+        buffer, scope, reads = self._buffer, self.schema.scope, self.reads()
+        points = reads.points - {keys.schema_prefix(scope)}
+        if len(points) > lookups_max:
+            return None
+        return SavedView(
+            database=scope,
+            schema_version=self.schema.version,
+            ancestors=self.ancestors,
+            ts=buffer.ts,
+            valid_before=buffer.valid_before,
+            bytes_read=self.bytes_read,
+            points=points,
+            ranges=reads.ranges,
+            lookups=look_up(buffer.reader, points, buffer.ts),
+        )
+
+    def restore(self, saved: SavedView) -> "QueryView | None":
+        """Return the saved view in this snapshot, or None if its lookups or its schema differ.
+
+        Its ranges join the read set, but are not compared.
+        """
+        if not saved.is_unchanged(self._buffer.reader, self._buffer.ts):
+            return None
+        if saved.database == self.schema.scope:
+            if self.schema.version != saved.schema_version:
+                return None
+            view = self
+        else:
+            assert self._schema_of is not None, "entering another database requires schema_of"
+            if self._schema_of(saved.database).version != saved.schema_version:
+                return None
+            view = self._enter(saved.database, saved.ancestors)
+        view._buffer.take_over_reads(saved)  # noqa: SLF001 - another instance of this class
+        view.bytes_read += saved.bytes_read
+        return view
 
     def _enter(self, number: int, ancestors: tuple[Document, ...]) -> "QueryView":
         assert self._schema_of is not None, "entering another database requires schema_of"
@@ -437,11 +476,13 @@ class QueryView:
         if self._buffer.schema_changed:
             bump_schema_version(self._buffer)
         own, writes, deferred = self._buffer.own, [], []
+        stored = 0
         for entry_prefix, entry in own.items():
             if entry.deferred is None:
                 writes.append((entry_prefix, entry.raw))
             else:
                 deferred.append((entry.deferred, entry.raw))
+                stored += stored_bytes([(b"", entry.raw)])
         return Effects(
             base,
             leader_term,
@@ -453,7 +494,7 @@ class QueryView:
             self._buffer.valid_before,
             tuple(self._buffer.found_dead),
             only_frees_space(self._buffer),
-            stored_bytes(writes) + stored_bytes((b"", raw) for _, raw in deferred),
+            stored + stored_bytes(writes),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
         )
 

@@ -38,6 +38,7 @@ from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.query.audit_record import with_audit_record
+from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
@@ -101,6 +102,7 @@ class QueryEngine:
         )
         self.on_internal_error = on_internal_error
         self.programs = ProgramCache(on_internal_error, programs_max, programs_bytes_max)
+        self.callers = CallerCache()
 
     @staticmethod
     def view(
@@ -199,26 +201,48 @@ class QueryEngine:
     ) -> tuple[QueryView, Context] | QueryResponse:
         """Authenticate the caller, and return the view and context of its database, or a 401.
 
-        `view` is a view of the root database. Reads made through it count as reads of the query.
+        `view` is an unused view of the root database. Its reads count as reads of the query.
         Like any other response, a 401 is released only once its view is confirmed (safety rule 4).
         A stream authenticates again for each later view.
 
         Raises `OverBudget` if role membership predicates exceed the budget.
         """
         caller = query.caller
-        is_root_builtin = caller.claim is None and caller.role in BUILT_IN_ROLES
-        if is_root_builtin and not caller.path:
-            return view, self._context(query, view)
+        if caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES:
+            return view, self._context_for(caller.role, query.hints)
+        cached = self.callers.find(query, view)
+        if cached is not None:
+            return cached
         try:
-            view, secret = select_database(view, caller.claim, caller.path)
-            context = self._context(query, view)
-            if is_root_builtin:
-                return view, context
-            scope = caller.role if caller.claim is None else caller.requested_role
-            compiler = within_budget(compiler_of(view.schema), budget)
-            return view, authenticate(view, context, compiler, secret, scope, budget.steps_max)
+            view, context, is_repeatable = self._authenticate(query, view, budget)
         except Unauthorized as error:
             return unauthorized_response(error)
+        if is_repeatable:
+            self.callers.add(query, view, context)
+        return view, context
+
+    def _authenticate(
+        self, query: Query, root: QueryView, budget: Budget
+    ) -> tuple[QueryView, Context, bool]:
+        """Return the caller's view and context, and whether they may be cached.
+
+        Raises `Unauthorized` and `OverBudget`.
+        """
+        caller = query.caller
+        view, secret = select_database(root, caller.claim, caller.path)
+        context = self._context(query, view)
+        if caller.claim is None and caller.role in BUILT_IN_ROLES:
+            return view, context, True
+        scope = caller.role if caller.claim is None else caller.requested_role
+        compiler = within_budget(compiler_of(view.schema), budget)
+        watched = WatchedView(view)
+        context = authenticate(watched, context, compiler, secret, scope, budget.steps_max)
+        return view, context, watched.is_repeatable and not self._password_checks
+
+    def forget_uncommitted(self) -> None:
+        """Discard everything that was derived from the tip, after leadership is lost."""
+        self.programs.clear()
+        self.callers.clear()
 
     def _context(self, query: Query, view: QueryView) -> Context:
         caller = query.caller
@@ -269,12 +293,12 @@ class QueryEngine:
 
     def _may_write(self, query: Query, root: QueryView, budget: Budget) -> bool:
         try:
-            entered = self.enter(query, root, budget)
+            view, context, _ = self._authenticate(query, root, budget)
+        except Unauthorized:
+            return False
         finally:
             self._password_checks.clear()  # `execute` has reported those of role predicates
-        return not isinstance(entered, QueryResponse) and may_ever_write(
-            entered[1], entered[0].schema
-        )
+        return may_ever_write(context, view.schema)
 
     def _execute(
         self, query: Query, view: QueryView, budget: Budget
@@ -286,7 +310,7 @@ class QueryEngine:
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
         prepared = self.programs.prepare(
-            query, view.schema, budget, typechecked=context.typechecked
+            query, view.schema, budget, typechecked=context.typechecked, is_last_use=True
         )
         if isinstance(prepared, QueryResponse):
             return prepared, view

@@ -79,10 +79,12 @@ class ProgramCache:
         budget: Budget,
         *,
         typechecked: bool = False,
+        is_last_use: bool = False,
     ) -> PreparedQuery | QueryResponse:
         """Decode and compile a query, or return an error response if it does not compile.
 
         `typechecked` is the database's setting, which applies if the query does not specify one.
+        With `is_last_use`, the decoded request is not kept for another call.
         Raises `InvalidRequest` for a malformed body, and `OverBudget` if `budget` does not allow
         compiling the query or analysing the functions that it may call.
         """
@@ -98,7 +100,7 @@ class ProgramCache:
             # Routing compiles a query before `QueryEngine.execute` and its handler are involved.
             self._on_internal_error(error)
             prepared = INTERNAL_ERROR_RESPONSE
-        if is_large(query):
+        if is_last_use or is_large(query):
             return prepared  # large queries run in a worker, which prepares them only once
         size_bytes = _PREPARED_BYTES_PER_BODY_BYTE * len(body)
         if size_bytes < PREPARED_BYTES_MAX // 4:  # otherwise it would evict too many others

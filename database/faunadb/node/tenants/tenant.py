@@ -24,6 +24,13 @@ class Tenant(msgspec.Struct, frozen=True, gc=False, array_like=True):
     rates: tuple[tuple[int, int], ...] = ()
     timeout_ms: int = 0
 
+    @property
+    def database(self) -> int | None:
+        """The number of the tenant's database, or None if its secret has not been verified."""
+        if len(self.path) > 1:
+            return self.path[-2]
+        return None if self.path else ROOT
+
 
 ROOT_TENANT = Tenant()
 UNVERIFIED = Tenant((-1,))  # all requests whose secret this member has not verified
