@@ -115,7 +115,7 @@ class Http2:
         self._blocked: set[int] = set()  # those that wait for the client's window
         self._output: list[bytes] = []  # frames for the next write
         self._unsent_bytes = 0  # of response bodies that wait for the client's window
-        self._in_flight = self._resets = self._last_stream_id = 0
+        self._in_flight = self._resets = self._last_stream_id = self._blocks_reported = 0
         self._open_block: tuple[int, float] = (0, 0.0)  # its number, and when `expire` first saw it
         self._closed = self._goaway_sent = False
         self._holding = False  # no output is written until GOAWAY has been sent
@@ -199,6 +199,9 @@ class Http2:
             self._close(ErrorCode.PROTOCOL_ERROR)
         else:
             self._handle_events()
+            # The library refuses or ignores some header blocks without an event.
+            if self._scanner.blocks_total - self._blocks_reported > self._limits.resets_max:
+                self._close(ErrorCode.ENHANCE_YOUR_CALM)
             if not self._closed and (
                 self._session.want_write or self._output or self._unsent_bytes
             ):
@@ -213,6 +216,7 @@ class Http2:
 
     def _on_headers(self, event: ngh2.RequestReceived) -> None:
         stream_id = self._last_stream_id = event.stream_id
+        self._blocks_reported += 1
         if self._in_flight >= self._requests_max:
             self._reset(stream_id, ErrorCode.REFUSED_STREAM)
             self._count_reset()
@@ -238,6 +242,7 @@ class Http2:
 
     def _on_trailers(self, event: ngh2.TrailersReceived) -> None:
         """End the request. Trailers are ignored, because they must not alter credentials."""
+        self._blocks_reported += 1
         stream = self._streams.get(event.stream_id)
         if stream is not None:
             self._advance(event.stream_id, stream, None, is_complete=True)

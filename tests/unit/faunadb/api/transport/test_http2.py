@@ -133,6 +133,26 @@ def test_resets_that_the_client_provokes_count_as_its_own() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("headers", [post(), [*post(), ("Invalid Name", "x")]])
+def test_streams_that_the_library_rejects_close_the_connection(headers: list) -> None:
+    """The client never acknowledges the limit of concurrent streams, or sends invalid headers."""
+
+    async def main() -> None:
+        limits = Limits(resets_max=5, requests_per_connection_max=1)
+        async with memory_server(FakeDatabase(), limits) as server:
+            connection, encoder = MemoryConnection(server), hpack.Encoder()
+            await connection.send(PREFACE + frame.SettingsFrame().serialize())
+            for stream_id in range(1, 15, 2):
+                assert stream_id > 11 or not connection.is_closed
+                request = frame.HeadersFrame(
+                    stream_id, encoder.encode(headers), flags=["END_HEADERS"]
+                )
+                await connection.send(request.serialize())
+            assert connection.is_closed
+
+    asyncio.run(main())
+
+
 def test_unread_responses_close_the_connection_at_their_limit() -> None:
     async def main() -> None:
         async with memory_server(FakeDatabase(), Limits(responses_bytes_max=25_000)) as server:
