@@ -31,16 +31,17 @@ from faunadb.model.codec import (
     RemoveVersions,
     RequestId,
     Transaction,
+    TransactionBatch,
     decode_payload,
+    transactions_in,
 )
 from faunadb.store.idempotency import (
     EVICTION_SLACK_US,
     REQUEST_HORIZON_US,
-    IdempotencyRecord,
+    RequestTable,
     expired_requests,
-    find_request,
     oldest_request_us,
-    request_pair,
+    request_pairs,
 )
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
@@ -69,10 +70,10 @@ class LogEntry(Protocol):
 
 
 class Applied(msgspec.Struct, frozen=True):
-    """The outcome of applying a transaction."""
+    """The outcome of applying an entry of one or more transactions."""
 
     index: int
-    transaction: Transaction
+    transactions: tuple[Transaction, ...]
 
 
 class ConfigurationApplied(msgspec.Struct, frozen=True):
@@ -205,7 +206,7 @@ class StateMachine:
                 outcome = batch.apply(entry)
                 outcomes.append(outcome)
                 if isinstance(outcome, Applied):
-                    yield from batch.write(outcome.transaction)
+                    yield from batch.write(outcome.transactions)
                 yield
             check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
@@ -235,10 +236,6 @@ class StateMachine:
                 f" recorded state hash is {self._record.state_hash.hex()}",
             )
         return True
-
-    def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-        """Return the stored outcome of an applied request, or None if there is none."""
-        return find_request(reader, request)
 
 
 def describe(reader: Reader) -> StateMetadata:
@@ -307,7 +304,7 @@ class _Batch:
         self.oldest_request = oldest_request
         self._puts: list[tuple[bytes, bytes]] = []
         self.changes: list[tuple[bytes, int]] = []  # The effect of each key on the state hash.
-        self._requests: set[bytes] = set()
+        self._requests: set[RequestId] = set()
         self._hash = int.from_bytes(record.state_hash, "big")
         self._applied = record.applied
         self._last_ts = record.last_ts
@@ -330,7 +327,7 @@ class _Batch:
         self._writer.put_many([metadata_pair(self.record())])
 
     def apply(self, entry: LogEntry) -> Outcome:
-        """Apply an entry. For a transaction, the caller must then run `write`."""
+        """Apply an entry. For transactions, the caller must then run `write`."""
         term, index = self._applied
         assert entry.index == index + 1, "entries must be applied in order"
         assert entry.term >= term, "the term must not decrease"
@@ -349,9 +346,9 @@ class _Batch:
 
     def _apply_data(self, entry: LogEntry) -> Outcome:
         index, payload = entry.index, decode_payload(entry.payload)
-        if isinstance(payload, Transaction):
-            return Applied(index, payload)
         match payload:
+            case Transaction() | TransactionBatch():
+                return Applied(index, transactions_in(payload))
             case RaiseCeiling(ceiling):
                 self._ceiling = max(self._ceiling, ceiling)
                 return CeilingRaised(index, self._ceiling)
@@ -382,38 +379,44 @@ class _Batch:
         self._record = msgspec.structs.replace(self._record, open_for_clients=enabled)
         return WritesEnabled(index) if enabled else WritesDisabled(index)
 
-    def write(self, transaction: Transaction) -> Iterator[None]:
-        """Write the pairs of a transaction, and yield after each `STEP_PAIRS_MAX` of them."""
-        assert transaction.ts > self._last_ts, "timestamps must increase in log order"
-        self._last_ts = transaction.ts
-        self._ceiling = max(self._ceiling, transaction.ceiling, transaction.ts)
-        suffix = keys.suffix(transaction.ts)
-        for key, raw in transaction.writes:
-            if raw is None:
-                self._delete_key(key)
-                continue
-            if key[-keys.SUFFIX_BYTES :] != suffix or key[0] not in _VERSIONED:
-                raise Malformed("a written key is not a version with the transaction's timestamp")
-            self._puts.append((key, raw))
-            if len(self._puts) >= STEP_PAIRS_MAX:
-                self._flush()
-                yield
-        if transaction.request is not None:
-            self._record_request(transaction.request, transaction)
+    def write(self, transactions: Sequence[Transaction]) -> Iterator[None]:
+        """Write the transactions of an entry, and yield after each `STEP_PAIRS_MAX` pairs."""
+        for transaction in transactions:
+            ts = transaction.ts
+            assert ts > self._last_ts, "timestamps must increase in log order"
+            self._last_ts = ts
+            self._ceiling = max(self._ceiling, transaction.ceiling, ts)
+            suffix = keys.suffix(ts)
+            for key, raw in transaction.writes:
+                if raw is None:
+                    self._delete_key(key)
+                    continue
+                if not key.endswith(suffix) or key[0] not in _VERSIONED:
+                    raise Malformed(
+                        "a written key is not a version with the transaction's timestamp"
+                    )
+                self._puts.append((key, raw))
+                if len(self._puts) >= STEP_PAIRS_MAX:
+                    self._flush()
+                    yield
+        self._record_requests(transactions)
         oldest = self.oldest_request
-        if oldest is not None and oldest < transaction.ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:
+        if oldest is not None and oldest < self._last_ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:
             self._flush()
-            self._delete(expired_requests(self._writer, transaction.ts))
+            self._delete(expired_requests(self._writer, self._last_ts))
             self.oldest_request = oldest_request_us(self._writer)
 
-    def _record_request(self, request: RequestId, transaction: Transaction) -> None:
-        key, raw = request_pair(request, transaction)
-        is_duplicate = key in self._requests or self._writer.get(key) is not None
-        assert not is_duplicate, "a request was applied twice"
-        self._requests.add(key)
-        self._puts.append((key, raw))
-        if self.oldest_request is None or request.created_us < self.oldest_request:
-            self.oldest_request = request.created_us
+    def _record_requests(self, transactions: Sequence[Transaction]) -> None:
+        stored = RequestTable(self._writer)
+        for transaction in transactions:
+            if (request := transaction.request) is None:
+                continue
+            is_duplicate = request in self._requests or stored.find(request) is not None
+            assert not is_duplicate, "a request was applied twice"
+            self._requests.add(request)
+            if self.oldest_request is None or request.created_us < self.oldest_request:
+                self.oldest_request = request.created_us
+        self._puts += request_pairs(transactions)
 
     def _delete_key(self, key: bytes) -> None:
         self._flush()

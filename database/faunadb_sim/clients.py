@@ -61,7 +61,11 @@ class Done(Protocol):
 
 
 class Call:
-    """One query, retried until it gets a response, has certainly failed, or times out."""
+    """One query, retried until it gets a response, has certainly failed, or times out.
+
+    With `burst_us`, each attempt waits for the end of such a period and goes to the same member as
+    the other attempts of that period, so that they form a batch.
+    """
 
     def __init__(
         self,
@@ -71,7 +75,9 @@ class Call:
         *,
         done: Done,
         on_response: Callable[[QueryResponse], None],
+        burst_us: int = 0,
     ) -> None:
+        self._burst_us = burst_us
         self._scheduler, self._hosts, self._query = scheduler, hosts, query
         self._done, self._on_response = done, on_response
         self._attempt = 0
@@ -86,7 +92,12 @@ class Call:
         if not running or attempt > ATTEMPTS_MAX or self._scheduler.now_us > self._deadline_us:
             self._give_up()
             return
-        host = running[self._scheduler.rng.randrange(len(running))]
+        choice = self._scheduler.rng.randrange(len(running))
+        delay_us = self._scheduler.uniform_us(50, 500)
+        if self._burst_us:
+            period, elapsed_us = divmod(self._scheduler.now_us, self._burst_us)
+            choice, delay_us = period % len(running), self._burst_us - elapsed_us
+        host = running[choice]
         generation = host.generation
 
         def on_outcome(outcome: Outcome) -> None:
@@ -106,7 +117,7 @@ class Call:
             else:
                 host.do(lambda: host.member.submit(self._query, on_outcome))
 
-        self._scheduler.after(self._scheduler.uniform_us(50, 500), "request", submit)
+        self._scheduler.after(delay_us, "request", submit)
         self._poll_later(attempt, host, generation)
 
     def _poll_later(self, attempt: int, host: Host, generation: int) -> None:
@@ -206,7 +217,15 @@ class Client:
         def on_response(response: QueryResponse) -> None:
             self._on_response(response.txn_ts, _has_written(planned, response))
 
-        Call(self._scheduler, self._hosts, query, done=done, on_response=on_response)
+        burst_us = self._options.burst_ms * US_PER_MS
+        Call(
+            self._scheduler,
+            self._hosts,
+            query,
+            done=done,
+            on_response=on_response,
+            burst_us=burst_us,
+        )
 
     def _generate(self) -> PlannedOperation:
         rng = self._scheduler.rng

@@ -17,9 +17,10 @@ paused may have a stale view, provided that it has no effect on the others or on
 
 import heapq
 import itertools
+from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from faunadb.model.codec import Transaction, decode_payload
+from faunadb.model.codec import decode_payload, transactions_in
 from faunadb.node.routing.router import QUERIES_PENDING_MAX
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, EntryKind, Index, MemberId
@@ -37,7 +38,8 @@ _BATCH_PROPOSAL_BYTES_MAX = 8 * 1024 * 1024
 class InvariantChecker:
     """Collects the observations from all members and raises `Violation` if an invariant fails."""
 
-    def __init__(self) -> None:
+    def __init__(self, coverage: Counter[str] | None = None) -> None:
+        self.coverage = Counter() if coverage is None else coverage  # counts situations reached
         self.durability: dict[MemberId, DurabilityModel] = {}
         self._lost_volumes: dict[MemberId, Terms] = {}  # the durable logs of lost volumes
         self._entries: dict[tuple[int, int], tuple[bytes, int]] = {}  # bytes, term before it
@@ -216,11 +218,18 @@ class InvariantChecker:
         if known is None:
             self._committed[entry.index] = (entry.term, entry.raw)
             if entry.kind is EntryKind.DATA:
-                payload = decode_payload(entry.payload)
-                if isinstance(payload, Transaction):
-                    self._index_of_ts[payload.ts] = entry.index
+                self._record_payload(entry)
         elif known != (entry.term, entry.raw):
             raise Violation(f"two entries {known[0]}/{entry.index} and {entry.id} are committed")
+
+    def _record_payload(self, entry: Entry) -> None:
+        transactions = transactions_in(decode_payload(entry.payload))
+        for transaction in transactions:
+            self._index_of_ts[transaction.ts] = entry.index
+        if len(transactions) > 1:
+            groups = [each.request.nonce[:-1] for each in transactions if each.request]
+            self.coverage["batch of transactions"] += 1
+            self.coverage["shared idempotency record"] += len(set(groups)) < len(groups)
 
     # ------------------------------------------------------------ time
 

@@ -8,6 +8,8 @@ from random import Random
 
 import msgspec
 
+from faunadb.model.codec import FEATURE_LEVEL
+
 LINK_MESSAGES_MAX = 5_000  # messages in flight on a healthy link
 
 
@@ -60,6 +62,7 @@ class Options(msgspec.Struct, frozen=True):
 
     clients: int
     think_ms: float
+    burst_ms: int  # the requests of each such period reach one member together; 0 for no bursts
     without_request_id: float
     long_queries: float  # writes that exceed the event loop's step budget
 
@@ -70,7 +73,7 @@ class Options(msgspec.Struct, frozen=True):
 
     def feature_level_at(self, now_us: int) -> int:
         """Return the feature level of a process that starts at `now_us`."""
-        return 1 + int(now_us / 1_000_000 / self.release_s) if self.release_s else 1
+        return 1 + int(now_us / 1_000_000 / self.release_s) if self.release_s else FEATURE_LEVEL
 
 
 def generate_options(seed: int) -> Options:
@@ -108,7 +111,7 @@ def generate_options(seed: int) -> Options:
         log_entries_kept=rng.choice([0, 5, 50]),
         clients=rng.choice([2, 4, 6]),
         think_ms=rng.choice([2, 10, 30]),
-        without_request_id=maybe(0.5, 0.05, 0.5),
+        without_request_id=maybe(0.5, 0.05, 0.9),
         long_queries=maybe(0.4, 0.01, 0.05),
         full_disks=maybe(0.4, 0.3, 1.0),
         bit_rot=maybe(0.4, 0.5, 2.0),
@@ -123,4 +126,5 @@ def generate_options(seed: int) -> Options:
         clock_leaps=maybe(0.5, 0.3, 1.0),
         small_volumes=maybe(0.4, 0.5, 2.0),
         compactions=maybe(0.5, 0.5, 3.0),
+        burst_ms=rng.choice([0, 0, 10, 40]),
     )

@@ -82,7 +82,7 @@ class Simulation:
     ) -> None:
         self.options = options or generate_options(seed)
         self.scheduler = Scheduler(seed, transcript)
-        self.checker = InvariantChecker()
+        self.checker = InvariantChecker(self.scheduler.coverage)
         self.network = Network(self.scheduler, self.options)
         self.hosts: dict[MemberId, Host] = {}
         self.operations: list[Operation] = []

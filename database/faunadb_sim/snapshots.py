@@ -127,6 +127,9 @@ class SimSnapshots:
     def may_write(self, *, only_deletes: bool) -> bool:
         return self._policy.may_write(only_deletes=only_deletes)
 
+    def has_room(self, cost: WriteCost) -> bool:
+        return self._policy.has_room(cost)
+
     def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
         verdict = self._policy.check(cost, only_deletes=only_deletes)
         self._scheduler.coverage["write waited for space"] += verdict is Verdict.WAIT

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from faunadb.model.codec import FEATURE_LEVEL
 from mutation.model import Mutation, apply_mutation, copy_database
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
@@ -14,15 +15,16 @@ pytestmark = pytest.mark.process
 
 OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
 CHECKOUT = Path(__file__).parents[2]
+NEXT_LEVEL = FEATURE_LEVEL + 1
 CHANGES = [  # a higher feature level, and a new entry type proposed every second
-    ("model/codec.py", "FEATURE_LEVEL = 1", "FEATURE_LEVEL = 2"),
+    ("model/codec.py", f"\nFEATURE_LEVEL = {FEATURE_LEVEL}", f"\nFEATURE_LEVEL = {NEXT_LEVEL}"),
     (
         "model/codec.py",
-        "Payload = (\n",
+        "Command = (\n",
         (
             "class Remark(msgspec.Struct, frozen=True, tag=99, array_like=True):\n"
             "    text: str\n\n\n"
-            "Payload = (\n    Remark |\n"
+            "Command = (\n    Remark |\n"
         ),
     ),
     ("state_machine.py", "    HashPoint,\n", "    HashPoint,\n    Remark,\n"),
@@ -34,12 +36,12 @@ CHANGES = [  # a higher feature level, and a new entry type proposed every secon
             "            case HashPoint():\n"
         ),
     ),
-    ("node/member.py", "import EnableWrites,", "import Remark, EnableWrites,"),
+    ("node/member.py", "codec import BATCH_", "codec import Remark, BATCH_"),
     (
         "node/member.py",
         "        if level is not None:\n",
         (
-            "        if self.state.feature_level >= 2:\n"
+            f"        if self.state.feature_level >= {NEXT_LEVEL}:\n"
             "            self.leadership.propose(Remark('new'))\n"
             "        if level is not None:\n"
         ),
@@ -61,9 +63,19 @@ def next_version(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 @pytest.fixture
 def mixed_cluster(next_version: dict[str, str]) -> Iterator[Cluster]:
     """A leader on the next version and two followers on the current one."""
-    with cluster(3, environments={1: next_version}) as members:
+    with cluster(3) as members:
+        restart_as(members, members[1], next_version)
         move_leadership(members, members[1])
         yield members
+
+
+def restart_as(members: Cluster, member: MemberProcess, version: dict[str, str]) -> None:
+    """Kill a member and start it with the environment of another version."""
+    assert 3 == len(members.alive)
+    member.kill()
+    member.environment = version
+    member.start()
+    members.wait_for_catch_up()
 
 
 def move_leadership(members: Cluster, target: MemberProcess) -> None:
@@ -87,16 +99,13 @@ def test_feature_level_rises_only_after_all_members_upgrade(
     until_s = time.monotonic() + OBSERVATION_S
     while time.monotonic() < until_s:
         assert 2 == mixed_cluster[1].query("1 + 1").data
-    assert [1, 1, 1] == [level(member) for member in mixed_cluster.members]
+    assert [FEATURE_LEVEL] * 3 == [level(member) for member in mixed_cluster.members]
 
     for member in (mixed_cluster[2], mixed_cluster[3]):
-        assert 3 == len(mixed_cluster.alive)
-        member.kill()
-        member.environment = next_version
-        member.start()
-        mixed_cluster.wait_for_catch_up()
+        restart_as(mixed_cluster, member, next_version)
     wait_until(
-        lambda: {2} == {level(member) for member in mixed_cluster.members}, "the level rises"
+        lambda: {NEXT_LEVEL} == {level(member) for member in mixed_cluster.members},
+        "the level rises",
     )
 
     mixed_cluster[3].kill()

@@ -9,6 +9,7 @@
 
 from mutation.authorization import MUTATIONS as AUTHORIZATION
 from mutation.backups import MUTATIONS as BACKUPS
+from mutation.batches import MUTATIONS as BATCHES
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
@@ -23,6 +24,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *NODE,
     *STATE,
     *TRANSACTIONS,
+    *BATCHES,
     *DATABASES,
     *AUTHORIZATION,
     *BACKUPS,

@@ -167,8 +167,8 @@ MUTATIONS = (
     Mutation(
         name="read misses applied entries that are not flushed",
         file="node/applied_state.py",
-        old="self.when_stored(lambda: self.run_queue.run(evaluate, tenant), tenant)",
-        new="self.run_queue.run(evaluate)",
+        old="self.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))",
+        new="self._read_batch(reads)",
         test=f"{TESTS}/test_member.py::test_read_sees_applied_writes_before_next_tick",
     ),
     Mutation(
@@ -216,8 +216,8 @@ MUTATIONS = (
     Mutation(
         name="unproven read runs in a worker that discards its writes",
         file="node/applied_state.py",
-        old="if self._is_read_only_at(query, ts):",
-        new="if True:",
+        old="if self._is_read_only_at(read.query, read.ts) else",
+        new="if True else",
         test=f"{BOUNDED}::test_large_schema_is_loaded_in_bounded_steps",
     ),
     Mutation(
@@ -230,7 +230,7 @@ MUTATIONS = (
     Mutation(
         name="follower reads before it has applied the read point",
         file="node/member.py",
-        old="        if point.index <= self.state.applied:\n",
+        old="        if index <= self.state.applied:\n",
         new="        if True:\n",
         test=f"{TESTS}/cluster/test_pending_reads.py::test_follower_waits_until_read_point_is_applied",
     ),
@@ -266,8 +266,8 @@ MUTATIONS = (
     Mutation(
         name="router replaces the client's request ID",
         file="node/routing/router.py",
-        old="        if pending.query.request is None:\n",
-        new="        if True:\n",
+        old="without = [pending for pending in writes if pending.query.request is None]",
+        new="without = writes",
         test=f"{TESTS}/routing/test_router_outcomes.py"
         "::test_write_is_resent_to_new_leader_with_same_request_id",
     ),

@@ -16,7 +16,7 @@ MUTATIONS = (
     Mutation(
         name="duplicate request is applied without an error",
         file="state_machine.py",
-        old="is_duplicate = key in self._requests or self._writer.get(key) is not None",
+        old="is_duplicate = request in self._requests or stored.find(request) is not None",
         new="is_duplicate = False",
         test=f"{MACHINE}::test_duplicate_request_fails_assertion",
         fails_with="Failed",

@@ -17,8 +17,8 @@ MUTATIONS = (
     Mutation(
         name="write is acknowledged before it is committed",
         file="node/leader.py",
-        old="self._proposals[index] = proposal",
-        new="done(response)",
+        old="        self._tip.add(index, transaction)\n",
+        new="        self._tip.add(index, transaction)\n        write.done(response)\n",
         test=f"{NODE}/test_member.py::test_responses_wait_for_log_sync",
     ),
     Mutation(
@@ -30,9 +30,9 @@ MUTATIONS = (
     ),
     Mutation(
         name="write replaced by an entry of another term is acknowledged",
-        file="node/leader.py",
-        old="done(proposal.response if proposal.term == term else NotLeader())",
-        new="done(proposal.response)",
+        file="node/proposals.py",
+        old="if term == self._term:",
+        new="if True:",
         test=f"{NODE}/test_leader.py::test_write_replaced_by_later_term_is_not_leader",
     ),
     Mutation(
@@ -45,9 +45,8 @@ MUTATIONS = (
     Mutation(
         name="two attempts of a long write are both applied",
         file="node/leader.py",
-        old="                if self._handle_retry(query, deadline_s, done):\n"
-        "                    return  # another",
-        new="                if False:\n                    return  # another",
+        old="elif self._handle_retry(write, now_us):",
+        new="elif False:",
         test=f"{NODE}/test_member.py::test_two_attempts_of_long_write_are_applied_once",
     ),
     Mutation(
@@ -74,8 +73,8 @@ MUTATIONS = (
     Mutation(
         name="request in the log tail is not recognized",
         file="store/overlay.py",
-        old="idempotency_record(found) if found is not None else find_request(reader, request)",
-        new="find_request(reader, request)",
+        old="idempotency_record(found) if found is not None else stored.find(request)",
+        new="stored.find(request)",
         test=f"{STORE}/test_overlay.py::test_new_leader_loads_inherited_entries",
     ),
     Mutation(
@@ -123,10 +122,8 @@ MUTATIONS = (
     Mutation(
         name="worker result is accepted after the leader has resigned",
         file="node/leader.py",
-        old="            if self._resigned:\n"
-        "                done(NotLeader())\n"
-        "            elif isinstance",
-        new="            if isinstance",
+        old="elif self._resigned:\n            done(NotLeader())\n        elif isinstance",
+        new="elif isinstance",
         test=f"{NODE}/test_leader.py::test_long_write_is_not_proposed_after_deadline_or_resignation",
     ),
 )

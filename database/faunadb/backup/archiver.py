@@ -21,7 +21,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -50,7 +50,7 @@ from faunadb.backup.log_source import (
 from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import Transaction, decode_payload
+from faunadb.model.codec import decode_payload, transactions_in
 from faunadb.raft.entries import Entry, EntryKind
 
 READ_BYTES = 4 * MIB  # read size; bounds the memory used beyond one segment
@@ -374,9 +374,9 @@ def _last_ts(entries: list[Entry]) -> int:
         if entry.kind is not EntryKind.DATA:
             continue
         try:
-            payload: Any = decode_payload(entry.payload)
+            transactions = transactions_in(decode_payload(entry.payload))
         except Malformed:
             continue  # written by a newer version; it is archived regardless
-        if isinstance(payload, Transaction):
-            return payload.ts
+        if transactions:
+            return transactions[-1].ts
     return 0

@@ -7,8 +7,8 @@ timestamp ceiling, so that timestamps from the discarded history are never issue
 10, docs/internals/safety.md).
 
 A target is a log index or a time. For a time, the replay includes every transaction up to and
-including that time. Only the backup's own incarnation is replayed, because another may have a
-different history.
+including that time, even if that is only a part of a log entry. Only the backup's own incarnation
+is replayed, because another may have a different history.
 
 Note: a target time is reachable only if the archive contains a transaction at or after it. An
 archive that ends earlier may be missing transactions before the target.
@@ -39,7 +39,14 @@ from faunadb.backup.manifest import LOG, Manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import Payload, RaiseCeiling, Transaction, decode_payload
+from faunadb.model.codec import (
+    Payload,
+    RaiseCeiling,
+    decode_payload,
+    encode_payload,
+    payload_of,
+    transactions_in,
+)
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ports import KeyValue
@@ -156,8 +163,10 @@ def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
 def summarize_entries(entries: Sequence[Entry]) -> SegmentSummary:
     """Return the summary of a segment's entries. Raises `Corrupt`."""
     payloads = [_payload(entry) for entry in entries]
-    last_ts = max((p.ts for p in payloads if isinstance(p, Transaction)), default=0)
-    ceilings = [p.ceiling for p in payloads if isinstance(p, Transaction | RaiseCeiling)]
+    transactions = [each for payload in payloads for each in transactions_in(payload)]
+    last_ts = max((each.ts for each in transactions), default=0)
+    raises = [payload for payload in payloads if isinstance(payload, RaiseCeiling)]
+    ceilings = [each.ceiling for each in transactions] + [each.ceiling for each in raises]
     return SegmentSummary(last_ts, max([last_ts, *ceilings]))
 
 
@@ -256,19 +265,26 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         kept = _up_to(wanted, plan.target)
         for at in range(0, len(kept), BATCH_ENTRIES):
             yield kept[at : at + BATCH_ENTRIES]
-        if len(kept) < len(wanted):
+        if kept is not wanted:
             return
         covered_to = segment.last
 
 
 def _up_to(entries: list[Entry], target: Target) -> list[Entry]:
+    """Return `entries` itself if the target includes all of them, and otherwise the part of it."""
     if target.index is not None:
-        return [entry for entry in entries if entry.index <= target.index]
+        kept = [entry for entry in entries if entry.index <= target.index]
+        return kept if len(kept) < len(entries) else entries
     assert target.ts_us is not None, "without a target there is no path"
     for at, entry in enumerate(entries):
-        payload = _payload(entry)
-        if isinstance(payload, Transaction) and payload.ts > target.ts_us:
+        transactions = transactions_in(_payload(entry))
+        earlier = [each for each in transactions if each.ts <= target.ts_us]
+        if len(earlier) == len(transactions):
+            continue
+        if not earlier:
             return entries[:at]
+        payload = encode_payload(payload_of(earlier))
+        return [*entries[:at], Entry.make(entry.term, entry.index, entry.kind, payload)]
     return entries
 
 
@@ -277,8 +293,7 @@ def _read(objects: ObjectStore, segment: Segment) -> list[Entry]:
 
 
 def _times(entries: Sequence[Entry]) -> list[int]:
-    found = map(_payload, entries)
-    return [payload.ts for payload in found if isinstance(payload, Transaction)]
+    return [each.ts for entry in entries for each in transactions_in(_payload(entry))]
 
 
 def _payload(entry: Entry) -> Payload | None:

@@ -20,7 +20,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 
 import struct
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -28,7 +28,8 @@ from faunadb.errors import Malformed
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 1
-FEATURE_LEVEL = 1  # The highest feature level that this program supports.
+FEATURE_LEVEL = 2  # The highest feature level that this program supports.
+BATCH_FEATURE_LEVEL = 2  # Enables `TransactionBatch`, and batches of forwarded queries.
 _TIME, _DATE, _REF = struct.Struct("<qI"), struct.Struct("<q"), struct.Struct("<Iq")
 _NANOS = 1_000_000_000
 
@@ -193,6 +194,15 @@ class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):
     audit: bytes = b""
 
 
+class TransactionBatch(msgspec.Struct, frozen=True, tag=10, array_like=True):
+    """Two or more transactions that commit together, in the order of their timestamps.
+
+    None of them is audited. Requires `BATCH_FEATURE_LEVEL`.
+    """
+
+    transactions: Annotated[tuple[Transaction, ...], msgspec.Meta(min_length=2)]
+
+
 class RaiseCeiling(msgspec.Struct, frozen=True, tag=2, array_like=True):
     """A command that allows the leader to issue read timestamps up to `ceiling` (safety rule 9)."""
 
@@ -243,10 +253,8 @@ class RaiseFeatureLevel(msgspec.Struct, frozen=True, tag=8, array_like=True):
     level: int
 
 
-Payload = (
-    Transaction
-    | AuditedTransaction
-    | RaiseCeiling
+Command = (
+    RaiseCeiling
     | RemoveVersions
     | HashPoint
     | EnableWrites
@@ -254,6 +262,7 @@ Payload = (
     | DisableWrites
     | RaiseFeatureLevel
 )
+Payload = Transaction | AuditedTransaction | TransactionBatch | Command
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
 _AUDITED_TAG = AuditedTransaction.__struct_config__.tag
 _payload_encoder = msgspec.msgpack.Encoder()
@@ -273,6 +282,18 @@ def decode_payload(data: bytes | memoryview) -> Payload:
         return _payload_decoder.decode(data[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode payload: {error}") from error
+
+
+def transactions_in(payload: Payload | None) -> tuple[Transaction, ...]:
+    """Return the transactions of a payload in log order. A command has none."""
+    if isinstance(payload, TransactionBatch):
+        return payload.transactions
+    return (payload,) if isinstance(payload, Transaction) else ()
+
+
+def payload_of(transactions: Sequence[Transaction]) -> Payload:
+    """Return the payload that holds one or more transactions."""
+    return transactions[0] if len(transactions) == 1 else TransactionBatch(tuple(transactions))
 
 
 def is_audited(data: bytes | memoryview) -> bool:

@@ -33,8 +33,8 @@ from faunadb.model.codec import (
     Payload,
     QueryResponse,
     RaiseCeiling,
-    Transaction,
     decode_payload,
+    transactions_in,
 )
 from faunadb.model.schema import Schema
 from faunadb.node.leader import Tip
@@ -46,6 +46,7 @@ from faunadb.node.query.request import Caller, Cancel, NotReadOnly, Outcome, Que
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.query.subscriptions import Subscriptions
 from faunadb.node.query.tenant_directory import TenantDirectory
+from faunadb.node.routing.router import Read, tenant_path
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
 from faunadb.node.tenants.tenant import ROOT_TENANT, UNVERIFIED, Tenant, TenantPath
 from faunadb.node.tip import LeaderTip, Workers
@@ -135,7 +136,7 @@ class AppliedState:
 
     @property
     def feature_level(self) -> int:
-        return self._metadata.feature_level
+        return self._machine.record.feature_level
 
     @property
     def last_ts(self) -> int:
@@ -223,12 +224,13 @@ class AppliedState:
             self.run_queue.defer(*waiting.popleft()[1:])
         for outcome in outcomes:
             if isinstance(outcome, Applied):
-                ts, writes = outcome.transaction.ts, outcome.transaction.writes
-                if changes_schema(writes):
-                    self._schemas.forget_latest()
-                self._tenants.applied(writes)
-                self.subscriptions.applied(ts, writes)
-                self._change_cache.applied(ts, writes)
+                for transaction in outcome.transactions:
+                    ts, writes = transaction.ts, transaction.writes
+                    if changes_schema(writes):
+                        self._schemas.forget_latest()
+                    self._tenants.applied(writes)
+                    self.subscriptions.applied(ts, writes)
+                    self._change_cache.applied(ts, writes)
             elif isinstance(outcome, Hashed):
                 self._hashes[Index(outcome.index)] = outcome.state_hash
                 self._new_hashes.append((Index(outcome.index), outcome.state_hash))
@@ -254,11 +256,11 @@ class AppliedState:
         record = self._metadata
         highest = max(record.last_ts, record.ceiling)
         for entry in (*self._unflushed, *tail):
-            match _payload(entry):
-                case Transaction(ts=ts, ceiling=ceiling):
-                    highest = max(highest, ts, ceiling)
-                case RaiseCeiling(ceiling=ceiling):
-                    highest = max(highest, ceiling)
+            payload = _payload(entry)
+            if isinstance(payload, RaiseCeiling):
+                highest = max(highest, payload.ceiling)
+            for transaction in transactions_in(payload):
+                highest = max(highest, transaction.ts, transaction.ceiling)
         return highest
 
     def has_lease(self, process: bytes) -> bool:
@@ -354,38 +356,36 @@ class AppliedState:
             return False  # too long to compile here, so the leader passes it to a worker
         return isinstance(prepared, QueryResponse) or prepared.program.read_only
 
-    def read_at(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[Outcome | NotReadOnly], None],
-    ) -> None:
-        evaluate = partial(self._read_or_delegate, query, ts, deadline_s, done)
-        tenant = query.tenant.path
-        self.when_stored(lambda: self.run_queue.run(evaluate, tenant), tenant)
+    def read_at(self, reads: Sequence[Read]) -> None:
+        self.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))
 
-    def _read_or_delegate(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[Outcome | NotReadOnly], None],
-    ) -> None:
-        if self._clock.monotonic_s() >= deadline_s:
-            done(DeadlineExceeded("The deadline passed before the query began."))
-            return
-        try:
-            outcome = self._read(query, ts)
-        except OverBudget:
-            if self._is_read_only_at(query, ts):
-                self._workers.read(query, ts, deadline_s, done)
+    def _read_batch(self, reads: Sequence[Read]) -> None:
+        """Evaluate reads with one store reader.
+
+        Their callbacks run after it is closed. They may start a flush, and an older reader would
+        then put an outdated schema into the cache.
+        """
+        with self._kv.read() as stored:
+            outcomes = [
+                (read, self._try_read(stored, read))
+                for read in self.run_queue.in_slice(reads, tenant_path, self._read_batch)
+            ]
+        for read, outcome in outcomes:
+            if outcome is None:
+                self._workers.read(read.query, read.ts, read.deadline_s, read.done)
             else:
-                done(NotReadOnly())
+                read.done(outcome)
+
+    def _try_read(self, stored: Reader, read: Read) -> Outcome | NotReadOnly | None:
+        """Return the outcome of a read, or None if it needs a worker."""
+        if self._clock.monotonic_s() >= read.deadline_s:
+            return DeadlineExceeded("The deadline passed before the query began.")
+        try:
+            return self._read(stored, read.query, read.ts)
+        except OverBudget:
+            return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
         except InvalidRequest as error:
-            done(error)
-        else:
-            done(outcome)
+            return error
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
@@ -396,9 +396,8 @@ class AppliedState:
             assert not isinstance(outcome, NotReadOnly)
             done(outcome)
 
-        self.read_at(
-            query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, on_outcome
-        )
+        deadline_s = self._clock.monotonic_s() + query.timeout_ms / 1000
+        self.read_at([Read(query, self.last_ts, deadline_s, on_outcome)])
         return partial(self.cancel, query)
 
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
@@ -426,28 +425,27 @@ class AppliedState:
         except (OverBudget, InvalidRequest):
             return False
 
-    def _read(self, query: Query, ts: int) -> Outcome | NotReadOnly:
-        with self._kv.read() as stored:
-            reader = MeteredReader(stored, self._clock.monotonic_s)
-            schema_of = partial(self._schema, reader, ts)
-            if query.feed is not None:
-                params = EvaluationParams(
-                    ts,
-                    reader.budget,
-                    _never_late,
-                    _defer_id_to_worker,
-                    self._cached_changes,
-                )
-                return self._engine.feed(query, schema_of, reader, params)
-            try:
-                root = self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
-                response = self._execute_read(query, root, reader.budget)
-            except NotReadOnly as not_read_only:
-                return not_read_only
-            except INTERNAL_ERRORS as error:
-                self._engine.on_internal_error(error)
-                return fill_txn_time(INTERNAL_ERROR_RESPONSE, ts)
-            return fill_txn_time(response, ts) if isinstance(response, QueryResponse) else response
+    def _read(self, stored: Reader, query: Query, ts: int) -> Outcome | NotReadOnly:
+        reader = MeteredReader(stored, self._clock.monotonic_s)
+        schema_of = partial(self._schema, reader, ts)
+        if query.feed is not None:
+            params = EvaluationParams(
+                ts,
+                reader.budget,
+                _never_late,
+                _defer_id_to_worker,
+                self._cached_changes,
+            )
+            return self._engine.feed(query, schema_of, reader, params)
+        try:
+            root = self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
+            response = self._execute_read(query, root, reader.budget)
+        except NotReadOnly as not_read_only:
+            return not_read_only
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return fill_txn_time(INTERNAL_ERROR_RESPONSE, ts)
+        return fill_txn_time(response, ts) if isinstance(response, QueryResponse) else response
 
     def _execute_read(
         self, query: Query, root: QueryView, budget: Budget

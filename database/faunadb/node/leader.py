@@ -11,17 +11,18 @@ it is evaluated again on a conflict, by default up to five times in total.
            │              └─ effects ───────► log entry ──► response after commit
            └─ over budget ── worker ── conflict check ──► log entry
 
+The writes of one batch are evaluated in turn. Each is added to the tip at once, so the next one
+sees it, and together they become one log entry (`proposals.py`).
+
 A transaction with many writes is added to the tip in steps, so that heartbeats continue (safety
 rule 29). Its timestamp is already issued, so everything that needs a later one is held until then.
 
 The safety rules are listed in `docs/internals/safety.md`.
 
 Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to Raft.
-
-Note: `Leader.last` includes the payloads of the current batch, which are not in the log yet.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Protocol
 
@@ -40,14 +41,13 @@ from faunadb.errors import (
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
     AuditedTransaction,
+    Command,
     LeaseWorker,
-    Payload,
     QueryResponse,
     RaiseCeiling,
     RemoveVersions,
     RequestId,
     Transaction,
-    encode_payload,
 )
 from faunadb.node.cluster.clock import (
     CEILING_AHEAD_US,
@@ -57,10 +57,10 @@ from faunadb.node.cluster.clock import (
 )
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.read_index import ReadIndexBatcher
+from faunadb.node.proposals import BACKLOG_BYTES_MAX, PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.query.request import Query
-from faunadb.node.routing.router import Done, NotLeader
+from faunadb.node.routing.router import Done, NotLeader, Write
 from faunadb.node.run_queue import Work
-from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
@@ -68,10 +68,7 @@ from faunadb.store.effects import PART_PAIRS_MAX, Effects, Writes
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 from faunadb.store.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 
-PROPOSALS_PENDING_MAX = 8192
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
-# Half of Raft's limit on uncommitted bytes. At that limit Raft would refuse a whole batch.
-BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 
 NO_SPACE = (
     "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
@@ -110,10 +107,6 @@ _RESPONSE_TOO_LARGE = (
 _WRITE_TOO_SLOW = (
     f"The write exceeded the {REQUEST_HORIZON_US // 1_000_000} s limit and was not applied. "
     "Split it into smaller transactions."
-)
-_COMMIT_TIMED_OUT = (
-    "The write was proposed but did not commit before its deadline, so its outcome is unknown. "
-    "Check whether it was applied before you send it again."
 )
 _RETRY_TOO_OLD = (
     "The outcome of this request is unknown: it is a retry, and its request ID is older than the "
@@ -195,8 +188,12 @@ class Tip(Protocol):
         """Return whether data that the query read has expired by `ts` (safety rule 12)."""
         ...
 
-    def append(self, index: Index, payload: Payload) -> None:
-        """Add a proposed entry to the tip."""
+    def append(self, index: Index, payload: Command) -> None:
+        """Add a proposed command to the tip."""
+        ...
+
+    def add(self, index: Index, transaction: Transaction) -> None:
+        """Add a transaction to the tip. It belongs to the last proposed entry or to a new one."""
         ...
 
     def end_view(self) -> None:
@@ -230,19 +227,8 @@ class Tip(Protocol):
         ...
 
 
-class _Proposal(msgspec.Struct):
-    term: Term
-    request: RequestId | None
-    response: QueryResponse
-    waiting: list[Done]
-    deadline_s: float
-    share: tuple[TenantPath, int]  # the tenant and its part of the backlog
-
-
 class _WriteWaitingForSpace(msgspec.Struct):
-    query: Query
-    deadline_s: float
-    done: Done
+    write: Write
     cost: WriteCost
     only_deletes: bool
 
@@ -252,7 +238,8 @@ class Leader:
 
     `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
     uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
-    `run` runs work now or in a later batch, and `defer` always queues it.
+    `run` runs work now or in a later batch, and `defer` always queues it. `may_batch` returns
+    whether a log entry may hold several transactions.
     """
 
     def __init__(
@@ -267,6 +254,7 @@ class Leader:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
+        may_batch: Callable[[], bool],
         run: Callable[[Work], None] = lambda work: work(),
         defer: Callable[[Work], None] = lambda work: work(),
     ) -> None:
@@ -276,12 +264,8 @@ class Leader:
         self._counter, self._tip, self._clock = counter, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
-        self._log_last, self._backlog_bytes = log_last, backlog_bytes
-        self._payloads: list[bytes] = []
-        self._payload_bytes = 0
-        self._proposals: dict[Index, _Proposal] = {}
-        self._backlog_shares = Shares(BACKLOG_BYTES_MAX)
-        self._requests: dict[RequestId, Index] = {}  # the index of each uncommitted request
+        self._backlog_bytes = backlog_bytes
+        self.proposals = Proposals(term, log_last, admission, may_batch, defer)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self._is_staging = False
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
@@ -290,18 +274,20 @@ class Leader:
 
     # -------------------------------------------------------------- client requests
 
-    def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        """Evaluate `query` at the tip and propose its effects. `done` is called exactly once."""
-        if self._resigned:
-            done(NotLeader())
-        elif self._clock.monotonic_s() >= deadline_s:
-            done(DeadlineExceeded("The deadline passed before the query began."))
-        elif len(self._proposals) + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
-            done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
-        elif not self._has_lease or self._is_staging:
-            self._held.append(lambda: self.write(query, deadline_s, done))
-        elif not self._handle_retry(query, deadline_s, done):
-            self._evaluate(query, deadline_s, done, query.attempts_max)
+    def write(self, writes: Iterable[Write]) -> None:
+        """Evaluate each write at the tip and propose its effects."""
+        now_us = self._cluster_clock.now_us()
+        for write in writes:
+            if self._resigned:
+                write.done(NotLeader())
+            elif self._clock.monotonic_s() >= write.deadline_s:
+                write.done(DeadlineExceeded("The deadline passed before the query began."))
+            elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
+                write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
+            elif not self._has_lease or self._is_staging:
+                self._held.append(partial(self.write, [write]))
+            elif not self._handle_retry(write, now_us):
+                self._evaluate(write, now_us, write.query.attempts_max)
 
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
@@ -326,14 +312,9 @@ class Leader:
 
     # -------------------------------------------------------------- called by `Member`
 
-    def propose(self, payload: Payload) -> Index:
-        """Add a payload to the current batch and to the tip, and return its log index."""
-        encoded = encode_payload(payload)
-        self._payloads.append(encoded)
-        self._payload_bytes += len(encoded)
-        index = self.last
-        self._tip.append(index, payload)
-        return index
+    def propose(self, command: Command) -> None:
+        """Add a command to the current batch and to the tip."""
+        self._tip.append(self.proposals.append(command), command)
 
     def lease(self, member: int, process: bytes) -> None:
         """Propose to lease a worker number, which makes document IDs unique (safety rule 27)."""
@@ -351,12 +332,12 @@ class Leader:
 
     def disk_measured(self) -> None:
         """Evaluate the writes again that no longer have to wait for disk space."""
-        writes, self._waiting_for_space = self._waiting_for_space, []
-        for write in writes:
-            if self._admission.check(write.cost, only_deletes=write.only_deletes) is Verdict.WAIT:
-                self._wait_for_space(write)
+        waiting, self._waiting_for_space = self._waiting_for_space, []
+        for each in waiting:
+            if self._admission.check(each.cost, only_deletes=each.only_deletes) is Verdict.WAIT:
+                self._wait_for_space(each)
             else:
-                self._run(partial(self.write, write.query, write.deadline_s, write.done))
+                self._run(partial(self.write, [each.write]))
 
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
@@ -374,7 +355,8 @@ class Leader:
         elif step is not None:
             self._counter.issue(ts)
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-            self.propose(Transaction(ts, self._ceiling_us, self._tip.seal(step, ts)))
+            transaction = Transaction(ts, self._ceiling_us, self._tip.seal(step, ts))
+            self._tip.add(self.proposals.append(transaction), transaction)
 
     @property
     def has_lease(self) -> bool:
@@ -397,25 +379,7 @@ class Leader:
     @property
     def last(self) -> Index:
         """The last log index, including the payloads of the current batch."""
-        return Index(self._log_last() + len(self._payloads))
-
-    def take_payloads(self) -> list[bytes]:
-        """Remove and return the encoded payloads of the current batch."""
-        payloads, self._payloads, self._payload_bytes = self._payloads, [], 0
-        return payloads
-
-    def committed(self, index: Index, term: Term) -> None:
-        """Respond to the write proposed at `index`, now that an entry of `term` is applied
-        there.
-        """
-        proposal = self._proposals.pop(index, None)
-        if proposal is None:
-            return
-        self._backlog_shares.release(*proposal.share)
-        if proposal.request is not None:
-            del self._requests[proposal.request]
-        for done in proposal.waiting:
-            done(proposal.response if proposal.term == term else NotLeader())
+        return self.proposals.last
 
     def end_view(self) -> None:
         """Release the tip's store reader, so that the next evaluation sees newly applied
@@ -423,27 +387,15 @@ class Leader:
         """
         self._tip.end_view()
 
-    def tick(self) -> None:
-        """Fail proposed writes that are past their deadline with `OutcomeUnknown`."""
-        now = self._clock.monotonic_s()
-        for proposal in self._proposals.values():
-            if proposal.waiting and now >= proposal.deadline_s:
-                waiting, proposal.waiting = proposal.waiting, []
-                for done in waiting:
-                    done(OutcomeUnknown(_COMMIT_TIMED_OUT))
-
     def resign(self) -> None:
         """Fail all waiting requests after leadership is lost. The router may then resend them."""
         self._tip.close()
         self.read_index.resign()
-        proposals, self._proposals = self._proposals, {}
-        for proposal in proposals.values():
-            for done in proposal.waiting:
-                done(NotLeader())
+        self.proposals.resign()
         self._resigned, self._is_staging = True, False
-        writes, self._waiting_for_space = self._waiting_for_space, []
-        for write in writes:
-            write.done(NotLeader())
+        waiting, self._waiting_for_space = self._waiting_for_space, []
+        for each in waiting:
+            each.write.done(NotLeader())
         held, self._held = self._held, []
         for resume in held:
             resume()
@@ -459,18 +411,19 @@ class Leader:
 
     # -------------------------------------------------------------- evaluation
 
-    def _handle_retry(self, query: Query, deadline_s: float, done: Done) -> bool:
+    def _handle_retry(self, write: Write, now_us: int | None) -> bool:
         """Handle a request whose ID is already known or is outside the deduplication window.
 
         Return False if the request is new and must be evaluated.
         """
+        query, done = write.query, write.done
         if query.request is None:
             return False
-        time_us = self.time_us
+        time_us = max(now_us or 0, self._counter.last_us)  # see `time_us`
         if not is_in_window(query.request, time_us, time_us) and not is_in_window(
             query.request, time_us, max(time_us, self._cluster_clock.latest_us() or 0)
         ):
-            if self._cluster_clock.now_us() is None and query.request.created_us > time_us:
+            if now_us is None and query.request.created_us > time_us:
                 # The ID may be current. The router retries once the cluster time is known.
                 done(NotLeader())
                 return True
@@ -484,124 +437,111 @@ class Leader:
         known = self._tip.find(query)
         if known is None:
             return False
-        proposal = self._proposals.get(self._requests.get(query.request, Index(0)))
-        if proposal is not None:
-            proposal.waiting.append(done)
-            proposal.deadline_s = max(proposal.deadline_s, deadline_s)
-        elif known.response is None:
+        if self.proposals.join(write):
+            return True
+        if known.response is None:
             done(OutcomeUnknown(_RESPONSE_NOT_STORED))
         else:
             self._reply_when_confirmed(known.response, done)
         return True
 
-    def _evaluate(self, query: Query, deadline_s: float, done: Done, attempts_left: int) -> None:
+    def _evaluate(self, write: Write, now_us: int | None, attempts_left: int) -> None:
         """Make one attempt, at the tip if possible.
 
         An attempt after a conflict also starts here. The worker may have loaded the pages or found
         the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
         """
+        query = write.query
         try:
             if not self._accepts_client_timestamp(query.last_txn_ts):
-                done(NotLeader())
+                write.done(NotLeader())
                 return
-            ts = self._counter.issue(self._cluster_clock.now_us())
+            ts = self._counter.issue(now_us)
             evaluated = self._tip.evaluate(query, ts)
         except InvalidRequest as error:
-            done(error)
+            write.done(error)
         except OverBudget:
-            self._evaluate_in_worker(query, deadline_s, done, attempts_left)
+            done = partial(self._on_worker_result, write, attempts_left)
+            self._tip.evaluate_in_worker(query, self._counter.issue(now_us), write.deadline_s, done)
         else:
             evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
-            self._finish_write(query, evaluated, ts, deadline_s, done)
+            self._finish_write(write, evaluated, ts)
 
-    def _evaluate_in_worker(
-        self, query: Query, deadline_s: float, done: Done, attempts_left: int
+    def _on_worker_result(
+        self, write: Write, attempts_left: int, outcome: Evaluated | FaunaError
     ) -> None:
-
-        ts = self._counter.issue(self._cluster_clock.now_us())
-
-        def on_result(outcome: Evaluated | FaunaError) -> None:
-            if self._is_staging:
-                self._held.append(partial(on_result, outcome))
-                return
-            if self._resigned:
-                done(NotLeader())
-            elif isinstance(outcome, FaunaError):
-                done(outcome)
-            elif self._clock.monotonic_s() >= deadline_s:
-                done(DeadlineExceeded("The deadline passed before the query finished."))
+        query, done = write.query, write.done
+        if self._is_staging:
+            self._held.append(partial(self._on_worker_result, write, attempts_left, outcome))
+        elif self._resigned:
+            done(NotLeader())
+        elif isinstance(outcome, FaunaError):
+            done(outcome)
+        elif self._clock.monotonic_s() >= write.deadline_s:
+            done(DeadlineExceeded("The deadline passed before the query finished."))
+        else:
+            now_us = self._cluster_clock.now_us()
+            ts = self._counter.issue(now_us)
+            if _is_request_id_expired(query, ts):
+                done(DeadlineExceeded(_WRITE_TOO_SLOW))
+            elif self._handle_retry(write, now_us):
+                return  # another attempt with this request ID finished first
+            elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
+                retries = query.attempts_max - attempts_left
+                self._finish_write(write, _with_retry_count(outcome, retries), ts)
+            elif attempts_left > 1:
+                self._evaluate(write, now_us, attempts_left - 1)
             else:
-                now = self._counter.issue(self._cluster_clock.now_us())
-                if _is_request_id_expired(query, now):
-                    done(DeadlineExceeded(_WRITE_TOO_SLOW))
-                    return
-                if self._handle_retry(query, deadline_s, done):
-                    return  # another attempt with this request ID finished first
-                if self._tip.still_valid(outcome, self.term) and not self._tip.expired(
-                    outcome, now
-                ):
-                    retries = query.attempts_max - attempts_left
-                    self._finish_write(
-                        query, _with_retry_count(outcome, retries), now, deadline_s, done
-                    )
-                elif attempts_left > 1:
-                    self._evaluate(query, deadline_s, done, attempts_left - 1)
-                else:
-                    done(Contended(_CONTENDED))
+                done(Contended(_CONTENDED))
 
-        self._tip.evaluate_in_worker(query, ts, deadline_s, on_result)
-
-    def _finish_write(
-        self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
-    ) -> None:
+    def _finish_write(self, write: Write, evaluated: Evaluated, ts: int) -> None:
+        query, done, writes = write.query, write.done, evaluated.writes
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
             self._reply_when_confirmed(evaluated.response, done)
-        elif not evaluated.writes and not _needs_idempotency_record(query, evaluated):
+        elif not writes and not _needs_idempotency_record(query, evaluated):
             self._ensure_ceiling_above(ts)
             self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
         elif _is_too_large(evaluated.response):
             done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not self._tip.is_open:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
-        elif self._clock.monotonic_s() >= deadline_s:
+        elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
+        elif self._backlog_bytes() + self.proposals.payload_bytes > BACKLOG_BYTES_MAX:
             done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
-        elif query.tenant.path and not self._backlog_shares.allows(*_share(query, evaluated)):
+        elif query.tenant.path and not self.proposals.shares.allows(*_share(query, evaluated)):
             done(TooManyPending(_BACKLOG_SHARE_FULL, retry_after_s=1))
         elif (
-            evaluated.writes
+            writes
             and evaluated.effects.quotas
             and (over := self._tip.check_quotas(evaluated.effects))
         ):
             done(over)
         else:
-            self._propose_if_it_fits(query, evaluated, ts, deadline_s, done)
+            cost = _cost(evaluated)
+            if not evaluated.effects.audit and self.proposals.reserve(cost):
+                sealed = self._tip.seal(evaluated, ts) if writes else ()
+                self._propose_write(write, evaluated, ts, cost, sealed)
+            else:
+                self._propose_alone(write, evaluated, ts, cost)
 
-    def _propose_if_it_fits(
-        self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
-    ) -> None:
-        """Propose a write, hold it back or refuse it, depending on disk space (safety rule 21)."""
-        effects = evaluated.effects
-        only_deletes = effects.only_deletes or not evaluated.writes
-        cost = WriteCost(
-            effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
-            len(effects.writes) + len(effects.deferred),
-            sum([len(prefix) for prefix, _ in effects.writes]),
-        )
+    def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
+        """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
+        self.proposals.close_entry()
+        only_deletes, done = evaluated.effects.only_deletes or not evaluated.writes, write.done
         verdict = self._admission.check(cost, only_deletes=only_deletes)
 
         def propose(writes: Writes) -> None:
-            self._propose_write(query, evaluated, writes, ts, deadline_s=deadline_s, done=done)
-            self._admission.claim(self.last, cost)
+            self._propose_write(write, evaluated, ts, cost, writes)
+            self.proposals.close_entry()
 
         if verdict is Verdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
             self._stage(self._tip.stage(evaluated, ts), propose, done)
         elif verdict is Verdict.FITS:
             propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
         elif verdict is Verdict.WAIT:
-            self._wait_for_space(_WriteWaitingForSpace(query, deadline_s, done, cost, only_deletes))
+            self._wait_for_space(_WriteWaitingForSpace(write, cost, only_deletes))
         elif verdict is Verdict.TOO_LARGE:
             done(_too_large_for_disk(cost))
         elif verdict is Verdict.THROTTLED:
@@ -629,38 +569,28 @@ class Leader:
         self._is_staging = True
         self._defer(step)
 
-    def _wait_for_space(self, write: _WriteWaitingForSpace) -> None:
-        if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= write.deadline_s:
-            write.done(TooManyPending(RECLAIMING, retry_after_s=1))
+    def _wait_for_space(self, waiting: _WriteWaitingForSpace) -> None:
+        if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= waiting.write.deadline_s:
+            waiting.write.done(TooManyPending(RECLAIMING, retry_after_s=1))
         else:
-            self._waiting_for_space.append(write)
+            self._waiting_for_space.append(waiting)
 
     def _propose_write(
-        self,
-        query: Query,
-        evaluated: Evaluated,
-        writes: Writes,
-        ts: int,
-        *,
-        deadline_s: float,
-        done: Done,
+        self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost, writes: Writes
     ) -> None:
+        query, effects = write.query, evaluated.effects
         response = self._tip.fill_txn_time(evaluated.response, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
         stored_response, digest = (
-            (None, b"") if query.request is None else response_to_store(response, evaluated.effects)
+            (None, b"") if query.request is None else response_to_store(response, effects)
         )
         fields = ts, self._ceiling_us, writes, query.request, stored_response, digest
-        audit = evaluated.effects.audit
-        index = self.propose(AuditedTransaction(*fields, audit) if audit else Transaction(*fields))
-        share = _share(query, evaluated)
-        self._backlog_shares.take(*share)
-        if writes and evaluated.effects.quotas:
-            self._tip.claim_quotas(index, evaluated.effects)
-        proposal = _Proposal(self.term, query.request, response, [done], deadline_s, share)
-        self._proposals[index] = proposal
-        if query.request is not None:
-            self._requests[query.request] = index
+        audit = effects.audit
+        transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
+        index = self.proposals.add(transaction, cost, write, response, _share(query, evaluated))
+        self._tip.add(index, transaction)
+        if writes and effects.quotas:
+            self._tip.claim_quotas(index, effects)
 
     def _reply_when_confirmed(self, response: QueryResponse, done: Done) -> None:
         """Send a response that has no log entry of its own (safety rule 4).
@@ -707,6 +637,15 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     response = evaluated.response
     response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
     return msgspec.structs.replace(evaluated, response=response)
+
+
+def _cost(evaluated: Evaluated) -> WriteCost:
+    effects = evaluated.effects
+    return WriteCost(
+        effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
+        len(effects.writes) + len(effects.deferred),
+        sum([len(prefix) for prefix, _ in effects.writes]),
+    )
 
 
 def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:

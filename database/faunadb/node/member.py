@@ -1,7 +1,7 @@
 """The synchronous core of a cluster member, which connects Raft, the state and query routing.
 
 The asyncio driver (`driver.py`) and the simulator run the same `Member`. They deliver each event
-with one method call, and call `flush_batch` after a group of events. A batch shares one log append,
+with one method call, and call `flush_batch` after a group of events. A batch shares one log entry,
 one message per peer, one fsync and one ReadIndex round.
 
 The cluster-wide policies in `node/cluster/` return decisions, and `Member` sends the resulting
@@ -13,12 +13,11 @@ Note: the entries produced by evaluation must be proposed before Raft receives a
 Otherwise they would not get the log indexes that the tip has already assigned to them.
 """
 
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
-from faunadb.model.codec import EnableWrites, HashPoint, RaiseFeatureLevel
+from faunadb.errors import Corrupt, InvalidRequest, Malformed
+from faunadb.model.codec import BATCH_FEATURE_LEVEL, EnableWrites, HashPoint, RaiseFeatureLevel
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk, append_cost
@@ -29,14 +28,19 @@ from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, 
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
-from faunadb.node.query.request import Caller, Cancel, NotReadOnly, Outcome, Query, Reply
+from faunadb.node.query.request import Caller, Cancel, Outcome, Query, Reply
 from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.routing.forwarded_writes import ForwardedWrites
 from faunadb.node.routing.messages import (
+    BATCH_BYTES_MAX,
     NODE_MESSAGE_KIND,
+    Batchable,
     CancelForward,
     ClusterTime,
     Forward,
+    ForwardBatch,
     Forwarded,
+    ForwardedBatch,
     HashReport,
     MemberStatus,
     NodeMessage,
@@ -45,10 +49,11 @@ from faunadb.node.routing.messages import (
     ReadPointRequest,
     SnapshotTicket,
     decode_node_message,
+    encode_in_batches,
     encode_node_message,
 )
 from faunadb.node.routing.reply_queue import ReplyQueue
-from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
+from faunadb.node.routing.router import NotLeader, Read, Router, Write, tenant_path
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.admission import Admission
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
@@ -125,7 +130,7 @@ class State(Protocol):
 
     @property
     def feature_level(self) -> int:
-        """The cluster's feature level as of the last applied entry."""
+        """The cluster's feature level as of the last entry that has reached the store."""
         ...
 
     @property
@@ -187,14 +192,8 @@ class State(Protocol):
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
         ...
 
-    def read_at(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[Outcome | NotReadOnly], None],
-    ) -> None:
-        """Evaluate a read-only query at `ts`. A long query is passed to a worker process."""
+    def read_at(self, reads: Sequence[Read]) -> None:
+        """Evaluate one or more read-only queries. A long query is passed to a worker process."""
         ...
 
     def take_hashes(self) -> list[tuple[Index, bytes]]:
@@ -247,9 +246,8 @@ class Member:
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
-        self.router = Router(self, clock, random, state.run_queue.run)
+        self.router = Router(self, clock, random, state.run_queue)
         self.tenants = Admission()
-        self._forwarded: dict[tuple[MemberId, int], Query] = {}  # in progress, by sender and call
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
         self._stored_log = stored_log
@@ -259,7 +257,7 @@ class Member:
         self.admission = DiskAdmission(self.own_id, core, snapshots)
         self._feature_levels = FeatureLevels()
         self._snapshot_scheduler = SnapshotScheduler(self.own_id)
-        self._pending_reads = PendingReads()
+        self._pending_reads = PendingReads[Read]()
         self._read_tokens = 0
         self._change_tokens = 0
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
@@ -267,6 +265,7 @@ class Member:
         self._stall_ticks = 0
         self._is_apply_paused = False
         self._replies = ReplyQueue(self.send, clock.monotonic_s)
+        self._forwarded = ForwardedWrites(self, self._replies)
         self.diverged: set[MemberId] = set()  # members whose state hash differed from ours
         peers.set_peers(core.configuration[1])
 
@@ -286,7 +285,6 @@ class Member:
         if self._ticks % STATUS_EVERY_TICKS == 1:
             self.report_status()
             self.maybe_transfer_leadership()
-            self._maybe_raise_feature_level()
         if self._is_disk_check_due():
             self._snapshot_and_compact()
         if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
@@ -296,7 +294,7 @@ class Member:
             self._pending_reads.drop_expired(self._clock.monotonic_s())
             if self.leadership is not None:
                 self._steer_clock()
-                self.leadership.tick()
+                self.leadership.proposals.expire(self._clock.monotonic_s())
                 self.leadership.run_background_step()
         if self._ticks % HASH_EVERY_TICKS == 0 and self.leadership is not None:
             self.leadership.propose(HashPoint())
@@ -325,10 +323,12 @@ class Member:
 
     def _on_node_message(self, sender: MemberId, message: NodeMessage) -> None:  # noqa: C901 - one case each
         match message:
-            case Forward() as forward:
-                self._on_forward(sender, forward)
-            case Forwarded() as response:
-                self.router.on_forwarded(response)
+            case Forward() | ForwardBatch():
+                forwards = [message] if isinstance(message, Forward) else message.messages
+                self._forwarded.received(sender, forwards, self._clock.monotonic_s())
+            case Forwarded() | ForwardedBatch():
+                for response in [message] if isinstance(message, Forwarded) else message.messages:
+                    self.router.on_forwarded(response)
             case ReadPointRequest() as request:
                 self._on_read_point_request(sender, request)
             case ReadPoint() as point:
@@ -341,8 +341,8 @@ class Member:
                 self._compare_hash(sender, report)
             case SnapshotTicket(ticket):
                 self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
-            case CancelForward(call) if query := self._forwarded.get((sender, call)):
-                self.cancel(query)
+            case CancelForward(call):
+                self._forwarded.cancel(sender, call)
             case RateUsage(usage):
                 self.tenants.rates.add_usage(usage, self._clock.monotonic_s())
 
@@ -352,10 +352,7 @@ class Member:
 
     def disconnected(self, member: MemberId) -> None:
         """Handle a broken connection to or from `member`. Messages in flight may be lost."""
-        for (sender, _), query in list(self._forwarded.items()):
-            if sender == member:
-                self.cancel(query)  # the sender forwards it again if it is still running
-        self._replies.forget(member)
+        self._forwarded.disconnected(member)
         self.router.disconnected(member)
 
     def persisted(self, token: Token) -> None:
@@ -424,7 +421,7 @@ class Member:
             self.leadership.propose(EnableWrites())
 
     def flush_batch(self) -> None:
-        """End the current batch: propose its entries and start its ReadIndex round.
+        """End the current batch: route its queries, propose its writes and confirm its reads.
 
         Work that earlier batches left over first gets one time slice. Call this again soon while
         `has_backlog` is true.
@@ -443,11 +440,12 @@ class Member:
             self._effects.step(ReadRequested(self._read_tokens))
         if leadership is not None:
             leadership.end_view()
+        self._forwarded.flush()
 
     @property
     def has_backlog(self) -> bool:
         """Whether work is waiting for the next `flush_batch`."""
-        return self.state.is_flushing or bool(self.state.run_queue)
+        return self.state.is_flushing or bool(self.state.run_queue) or self.router.has_backlog
 
     @property
     def pending_read_count(self) -> int:
@@ -471,27 +469,24 @@ class Member:
     def is_read_only(self, query: Query) -> bool:
         return self.state.is_read_only(query)
 
-    def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        self.state.run_queue.run(partial(self._write, query, deadline_s, done), query.tenant.path)
+    def write(self, writes: Sequence[Write]) -> None:
+        if self.leadership is None or self.core.transferring_to:
+            for write in writes:
+                write.done(NotLeader())
+        else:
+            self.leadership.write(self.state.run_queue.in_slice(writes, tenant_path, self.write))
 
     def cancel(self, query: Query) -> None:
         self.state.cancel(query)
 
-    def _write(self, query: Query, deadline_s: float, done: Done) -> None:
-        if self.leadership is None or self.core.transferring_to:
-            done(NotLeader())
-        else:
-            self.leadership.write(query, deadline_s, done)
-
     def read_point(self, count: int, last_txn_ts: int, done: Callable[[ReadPoint], None]) -> None:
         self._issue_read_point(ReadPointRequest(0, count, last_txn_ts), done)
 
-    def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
-        if point.index <= self.state.applied:
-            self.state.read_at(query, point.ts, deadline_s, done)
+    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+        if index <= self.state.applied:
+            self.state.read_at(reads)
         else:
-            resume = partial(self.state.read_at, query, point.ts, deadline_s, done)
-            self._pending_reads.add(point.index, deadline_s, resume)
+            self._pending_reads.add(index, reads)
 
     def now_us(self) -> int:
         """Return the cluster time for new request IDs, or 0 while it is unknown.
@@ -506,10 +501,22 @@ class Member:
     def send(self, to: MemberId, message: NodeMessage) -> bool:
         return self._peers.send_node(to, NODE_MESSAGE_KIND, encode_node_message(message))
 
+    def send_all(self, to: MemberId, messages: Batchable) -> int:
+        sent_count = 0
+        for count, body in encode_in_batches(messages, BATCH_BYTES_MAX if self._may_batch() else 0):
+            if not self._peers.send_node(to, NODE_MESSAGE_KIND, body):
+                break
+            sent_count += count
+        return sent_count
+
+    def _may_batch(self) -> bool:
+        """Return whether every member can decode batches in log entries and in messages."""
+        return self.state.feature_level >= BATCH_FEATURE_LEVEL
+
     # ------------------------------------------------------------ `effects.EffectHandler`
 
     def take_payloads(self) -> list[bytes]:
-        return self.leadership.take_payloads() if self.leadership is not None else []
+        return self.leadership.proposals.take_payloads() if self.leadership is not None else []
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
         if self.core.role is Role.LEADER:
@@ -521,8 +528,7 @@ class Member:
         if leadership is not None:
             leadership.end_view()
             self._check_lease()
-            for entry in entries:
-                leadership.committed(entry.index, entry.term)
+            leadership.proposals.committed([(entry.index, entry.term) for entry in entries])
             leadership.read_index.applied(entries[-1].index)
         if self._pending_reads:
             self._resume_pending_reads()
@@ -590,7 +596,7 @@ class Member:
         if self.leadership is not None:
             self.admission.refresh()
             self._cluster_clock.record(self.own_id, wall_us, time)
-            self._feature_levels.record(self.own_id, level)
+            self._record_feature_level(self.own_id, level)
             self._steer_clock()
         elif self.leader:
             status = MemberStatus(
@@ -621,9 +627,10 @@ class Member:
                 if peer.id != self.own_id:
                     self.send(peer.id, RateUsage(usage))
 
-    def _maybe_raise_feature_level(self) -> None:
-        if self.leadership is None:
-            return
+    def _record_feature_level(self, member: MemberId, supported: int) -> None:
+        """Record the level that a member supports, and raise the cluster's level if possible."""
+        assert self.leadership is not None
+        self._feature_levels.record(member, supported)
         configuration, current = self.core.configuration[1], self.state.feature_level
         level = self._feature_levels.next_level(self.own_id, configuration, current)
         if level is not None:
@@ -695,6 +702,7 @@ class Member:
             clock=self._clock,
             cluster_clock=self._cluster_clock,
             admission=self.admission,
+            may_batch=self._may_batch,
             run=self.state.run_queue.run,
             defer=self.state.run_queue.defer,
         )
@@ -717,7 +725,7 @@ class Member:
         """Record a member's status on the leader, and reply with the cluster time."""
         if self.leadership is None or status.term != self.core.term:
             return
-        self._feature_levels.record(sender, status.feature_level)
+        self._record_feature_level(sender, status.feature_level)
         self.admission.record(sender, status.admission)
         self._cluster_clock.record(sender, status.wall_us, status.time)
         self._steer_clock()
@@ -743,17 +751,6 @@ class Member:
         if message.term >= self.core.term and self._cluster_clock.sync_with_leader(message.time):
             self.router.leader_changed()  # resend the writes that needed a time for their ID
 
-    def _on_forward(self, sender: MemberId, forward: Forward) -> None:
-        deadline_s = self._clock.monotonic_s() + forward.query.timeout_ms / 1000
-
-        self._forwarded[sender, forward.call] = forward.query
-
-        def done(outcome: Outcome | NotLeader) -> None:
-            self._forwarded.pop((sender, forward.call), None)
-            self._replies.reply(sender, _forward_response(forward.call, outcome))
-
-        self.write(forward.query, deadline_s, done)
-
     def _on_read_point_request(self, sender: MemberId, request: ReadPointRequest) -> None:
         self._issue_read_point(request, lambda point: self._replies.reply(sender, point))
 
@@ -774,19 +771,11 @@ class Member:
             done(ReadPoint(request.call, 0, 0, encode_refusal(error)))
 
     def _resume_pending_reads(self) -> None:
-        for resume in self._pending_reads.take_ready(self.state.applied):
-            resume()
+        if reads := self._pending_reads.take_ready(self.state.applied):
+            self.state.read_at(reads)
 
     def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
         """Record a hash mismatch. It means that one of the two members has a corrupt state."""
         own = self.state.hash_at(Index(report.index))
         if own is not None and own != report.state_hash:
             self.diverged.add(sender)
-
-
-def _forward_response(call: int, outcome: Outcome | NotLeader) -> Forwarded:
-    if isinstance(outcome, NotLeader):
-        return Forwarded(call, not_leader=True)
-    if isinstance(outcome, FaunaError):
-        return Forwarded(call, error=encode_refusal(outcome))
-    return Forwarded(call, response=outcome)

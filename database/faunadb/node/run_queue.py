@@ -10,13 +10,16 @@ Note: anything can happen while work waits, including the loss of leadership. Wo
 preconditions when it runs.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import TypeVar
 
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.tenant import TenantPath
 
 SLICE_S = 0.01
 Work = Callable[[], None]
+T = TypeVar("T")
 
 
 class RunQueue:
@@ -45,6 +48,32 @@ class RunQueue:
             work()
         else:
             self._waiting.push(tenant, work, first=True)
+
+    def in_slice(
+        self,
+        items: Sequence[T],
+        tenant_of: Callable[[T], TenantPath],
+        resume: Callable[[Sequence[T]], None],
+    ) -> Iterator[T]:
+        """Yield the items that the caller may process now. The caller must take them all.
+
+        The others wait for their tenant's turn, and are then passed to `resume` one at a time.
+        """
+        now_s, outer_until_s, count = self._now_s, self._until_s, 0
+        is_continuation = outer_until_s is not None and len(items) == 1
+        if is_continuation or not self._waiting:
+            started_s = at_s = now_s()
+            until_s = self._until_s = outer_until_s or started_s + self._left_s
+            try:
+                while count < len(items) and at_s < until_s:
+                    yield items[count]
+                    count, at_s = count + 1, now_s()
+            finally:
+                self._until_s = outer_until_s
+            if outer_until_s is None:
+                self._left_s -= at_s - started_s
+        for item in items[count:]:
+            self._waiting.push(tenant_of(item), partial(resume, [item]), first=is_continuation)
 
     def defer(self, work: Work, tenant: TenantPath = ()) -> None:
         """Queue `work` without running it."""

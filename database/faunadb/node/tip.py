@@ -5,8 +5,8 @@ committed (safety rule 2 in `docs/internals/safety.md`). A view of the tip combi
 with an overlay of the unapplied entries. The applied index is read through that same reader, so the
 two always fit together. The reader is released when entries are applied or the batch ends.
 
-Note: `append` is called only for this member's own proposals. Entries that Raft appends itself (the
-first entry of a term, configuration changes) appear as gaps and contain no writes.
+Note: `append` and `add` are called only for this member's own proposals. Entries that Raft appends
+itself (the first entry of a term, configuration changes) appear as gaps and contain no writes.
 """
 
 from collections import Counter, deque
@@ -16,7 +16,7 @@ from typing import Protocol
 
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
+from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
 from faunadb.node.leader import Evaluated, KnownRequest
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
@@ -28,7 +28,7 @@ from faunadb.node.run_queue import Work
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects, ReadSet, Writes, changes_schema, seal, seal_in_parts
-from faunadb.store.idempotency import is_eviction_overdue
+from faunadb.store.idempotency import RequestTable, is_eviction_overdue
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import read_metadata
 from faunadb.store.mvcc_gc import RemovalPlanner
@@ -203,16 +203,21 @@ class LeaderTip:
             self._overlay.stage(part)
             yield part
 
-    def append(self, index: Index, payload: Payload) -> None:
+    def append(self, index: Index, payload: Command | None) -> None:
         while self._overlay.last[1] + 1 < index:
             self._overlay.append((self._term, self._overlay.last[1] + 1), None)
         self._overlay.append((self._term, index), payload)
-        if isinstance(payload, Transaction) and changes_schema(payload.writes):
+
+    def add(self, index: Index, transaction: Transaction) -> None:
+        if index != self._overlay.last[1]:
+            self.append(index, None)
+        self._overlay.extend(transaction)
+        if changes_schema(transaction.writes):
             self._schemas.forget_latest()
 
     def find(self, query: Query) -> KnownRequest | None:
         assert query.request is not None
-        known = self._overlay.find_request(self._view().reader, query.request)
+        known = self._overlay.find_request(self._view().requests, query.request)
         return None if known is None else KnownRequest(known.response)
 
     def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
@@ -260,6 +265,7 @@ class _TipView:
         self._context = kv.read()
         self.reader: Reader = self._context.__enter__()
         self.tip = overlay.over(self.reader)
+        self.requests = RequestTable(self.reader)
         self.applied_index = read_metadata(self.reader).applied[1]
 
     def close(self) -> None:

@@ -101,6 +101,9 @@ class SnapshotManager:
     def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
         return self.policy.check(cost, only_deletes=only_deletes)
 
+    def has_room(self, cost: WriteCost) -> bool:
+        return self.policy.has_room(cost)
+
     # ------------------------------------------------------------ for the server
 
     def restart_recorded(self, token: Token) -> None:

@@ -168,6 +168,11 @@ class SnapshotPolicy:
             self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
         return verdict
 
+    def has_room(self, cost: WriteCost) -> bool:
+        """Return whether `check` would accept any writes of this cost."""
+        admission = self.admission
+        return admission is None or admission.check(cost, only_deletes=False) is Verdict.FITS
+
     def _compact_log(self, applied: Index, admission: Admission) -> None:
         snapshots = self._directory.snapshots
         through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))

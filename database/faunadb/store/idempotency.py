@@ -5,11 +5,16 @@ A request ID contains its creation time. The table is ordered by that time and e
 alone. All replicas therefore evict the same records, and an ID that is too old to be in the table
 can be recognized as such. See safety rule 5 in `docs/internals/safety.md`.
 
+The IDs that a member generates for one batch form a group: they differ only in the last byte of the
+nonce, their position. The records of a group that commit in one log entry share a key-value pair,
+as far as they fit in a page. Its key ends with all their positions.
+
 Note: the leader must check the table before it proposes a write. A duplicate that reaches the state
 machine crashes the member.
 """
 
 import hashlib
+from collections.abc import Iterable, Iterator
 from itertools import islice
 
 import msgspec
@@ -30,6 +35,11 @@ EVICTION_SLACK_US = 1_000_000  # Delays eviction so that records are evicted in 
 EVICTION_OVERDUE_US = 10_000_000
 EVICTION_BATCH_MAX = 1024
 RESPONSE_BYTES_MAX = 4096
+GROUP_REQUESTS_MAX = 256
+GROUP_NONCE_BYTES = 15
+_GROUP_KEY_BYTES = len(keys.REQUESTS) + 8 + GROUP_NONCE_BYTES
+# A larger value would need consecutive free pages, which makes the state file grow.
+_SHARED_VALUE_BYTES_MAX = 4000
 _RESPONSE_OVERHEAD_BYTES = 64  # An upper bound on the encoded numbers and length fields.
 _encode = msgspec.msgpack.Encoder().encode
 _WITH_SECRET = frozenset({SystemCollection.KEY, SystemCollection.TOKEN})
@@ -85,26 +95,75 @@ def idempotency_record(transaction: Transaction) -> IdempotencyRecord:
     return IdempotencyRecord(transaction.ts, transaction.response, transaction.response_digest)
 
 
-def request_pair(request: RequestId, transaction: Transaction) -> tuple[bytes, bytes]:
-    """Return the key-value pair that records the outcome of a request."""
-    return request_key(request), _encode(idempotency_record(transaction))
+def request_pairs(transactions: Iterable[Transaction]) -> list[tuple[bytes, bytes]]:
+    """Return the key-value pairs that record the outcomes of the requests in one log entry."""
+    groups: dict[tuple[int, bytes], list[tuple[int, bytes]]] = {}
+    for transaction in transactions:
+        if (request := transaction.request) is not None:
+            records = groups.setdefault((request.created_us, request.nonce[:-1]), [])
+            records.append((request.nonce[-1], _encode(idempotency_record(transaction))))
+    return [
+        pair for group, records in groups.items() for pair in _pack(_group_key(*group), records)
+    ]
 
 
-def request_key(request: RequestId) -> bytes:
-    assert len(request.nonce) == 16, "the API layer must reject invalid request ids"
-    assert 0 <= request.created_us < 2**64, "the API layer must reject invalid request ids"
-    return keys.REQUESTS + request.created_us.to_bytes(8, "big") + request.nonce
+def _pack(group_key: bytes, records: list[tuple[int, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the pairs for the (position, encoded record) of one group."""
+    start = size = 0
+    for end, (_, raw) in enumerate(records):
+        if size and size + len(raw) > _SHARED_VALUE_BYTES_MAX:
+            yield _pair(group_key, records[start:end])
+            start, size = end, 0
+        size += len(raw)
+    yield _pair(group_key, records[start:])
 
 
-def find_request(reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-    """Return the record of a request, or None. Raises `Malformed` if the record is corrupt."""
-    raw = reader.get(request_key(request))
-    if raw is None:
+def _pair(group_key: bytes, records: list[tuple[int, bytes]]) -> tuple[bytes, bytes]:
+    positions, raws = zip(*records, strict=True)
+    value = raws[0] if len(raws) == 1 else _encode(list(map(msgspec.Raw, raws)))
+    return group_key + bytes(positions), value
+
+
+def _group_key(created_us: int, nonce: bytes) -> bytes:
+    assert len(nonce) == GROUP_NONCE_BYTES, "the API layer must reject invalid request ids"
+    assert 0 <= created_us < 2**64, "the API layer must reject invalid request ids"
+    return keys.REQUESTS + created_us.to_bytes(8, "big") + nonce
+
+
+class RequestTable:
+    """The idempotency records in `reader`, which must not change while this object is in use.
+
+    Consecutive lookups in one group read the store once.
+    """
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self._group: tuple[int, bytes] | None = None
+        self._pairs: list[tuple[bytes, bytes]] = []
+
+    def find(self, request: RequestId) -> IdempotencyRecord | None:
+        """Return the record of a request, or None. Raises `Malformed` if it is corrupt."""
+        group = request.created_us, request.nonce[:-1]
+        if group != self._group:
+            start = _group_key(*group)
+            self._group, self._pairs = group, list(self._reader.scan(start, start + b"\xff\xff"))
+        for key, raw in self._pairs:
+            positions = key[_GROUP_KEY_BYTES:]
+            if request.nonce[-1] in positions:
+                return _decode_records(raw, len(positions))[positions.index(request.nonce[-1])]
         return None
+
+
+def _decode_records(raw: bytes, count: int) -> list[IdempotencyRecord]:
     try:
-        return msgspec.msgpack.decode(raw, type=IdempotencyRecord)
+        if count == 1:
+            return [msgspec.msgpack.decode(raw, type=IdempotencyRecord)]
+        records = msgspec.msgpack.decode(raw, type=list[IdempotencyRecord])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"cannot decode idempotency record: {error}") from error
+    if len(records) != count:
+        raise Malformed(f"expected {count} idempotency records, but found {len(records)}")
+    return records
 
 
 def oldest_request_us(reader: Reader) -> int | None:

@@ -26,10 +26,11 @@ from faunadb.model.codec import (
     RaiseCeiling,
     RequestId,
     Transaction,
+    transactions_in,
 )
 from faunadb.store.dead_ranges import DeadRanges
 from faunadb.store.effects import Effects, ReadSet, Writes, conflicts
-from faunadb.store.idempotency import IdempotencyRecord, find_request, idempotency_record
+from faunadb.store.idempotency import IdempotencyRecord, RequestTable, idempotency_record
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.metadata import StateMetadata
@@ -73,9 +74,9 @@ class Overlay:
         assert entry[1] == self.last[1] + 1, "entries must be consecutive"
         assert entry[0] >= self.last[0], "the term must not decrease"
         self.last = entry
+        for transaction in transactions_in(payload):
+            self.extend(transaction)
         match payload:
-            case Transaction():
-                self._append_transaction(entry[1], payload)
             case RaiseCeiling(ceiling):
                 self.ceiling = max(self.ceiling, ceiling)
             case EnableWrites():
@@ -101,7 +102,9 @@ class Overlay:
         self._staged_prefixes += prefixes
         self._staged_count += len(writes)
 
-    def _append_transaction(self, index: int, transaction: Transaction) -> None:
+    def extend(self, transaction: Transaction) -> None:
+        """Add a transaction to the last entry, which must not be in the log yet."""
+        index = self.last[1]
         assert transaction.ts > self.last_ts, "timestamps must increase in log order"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
@@ -147,12 +150,10 @@ class Overlay:
         """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
         return TipReader(reader, self._pairs, self._keys)
 
-    def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-        """Return the outcome of a request from the overlay or the state, or None (safety rule
-        5).
-        """
+    def find_request(self, stored: RequestTable, request: RequestId) -> IdempotencyRecord | None:
+        """Return the outcome of a request in the overlay or the state, or None (safety rule 5)."""
         found = self._requests.get(request)
-        return idempotency_record(found) if found is not None else find_request(reader, request)
+        return idempotency_record(found) if found is not None else stored.find(request)
 
     def __len__(self) -> int:
         """Return the number of transactions in the overlay."""

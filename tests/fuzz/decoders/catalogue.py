@@ -87,6 +87,9 @@ PAYLOADS: list[codec.Payload] = [
     codec.Transaction(
         7, 9, ((b"k", b"v"), (b"l", None)), REQUEST, codec.QueryResponse(200, b"1", "", 7, 0)
     ),
+    codec.TransactionBatch(
+        (codec.Transaction(7, 9, ((b"k", b"v"),), REQUEST), codec.Transaction(8, 9, ()))
+    ),
     codec.RaiseCeiling(9),
     codec.LeaseWorker(1, b"p" * 16),
     codec.RaiseFeatureLevel(2),
@@ -97,6 +100,8 @@ PAYLOADS: list[codec.Payload] = [
 NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.Forward(1, Query(b'{"query":"1"}', request=REQUEST)),
     routing_messages.Forwarded(1, response=codec.QueryResponse(200, b"1", "", 7, 0)),
+    routing_messages.ForwardBatch([routing_messages.Forward(1, Query(b"{}", request=REQUEST))]),
+    routing_messages.ForwardedBatch([routing_messages.Forwarded(1, not_leader=True)]),
     routing_messages.ReadPointRequest(1, 2, 3),
     routing_messages.ReadPoint(1, 2, 3),
     routing_messages.MemberStatus(1, 2, 3),

@@ -8,7 +8,7 @@ notifies both ends of each link, as a broken TCP connection does.
 import json
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -171,6 +171,9 @@ class FakeSnapshots:
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.accepts_deletes if only_deletes else self.accepts_writes
 
+    def has_room(self, cost: WriteCost) -> bool:
+        return self.check(cost, only_deletes=False) is Verdict.FITS
+
     def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
         if not self.may_write(only_deletes=only_deletes):
             return Verdict.REFUSED
@@ -256,8 +259,16 @@ class Host:
         self.state.reopen(self.kv)
 
     def submit(self, query: Query) -> list[Outcome]:
-        outcomes: list[Outcome] = []
-        self.member.submit(query, outcomes.append)
+        """Submit a query and route it at once. The batch stays open until it is flushed."""
+        (outcomes,) = self.submit_all([query])
+        return outcomes
+
+    def submit_all(self, queries: Sequence[Query]) -> list[list[Outcome]]:
+        """Submit queries that arrive together, and return a list for the outcome of each."""
+        outcomes: list[list[Outcome]] = [[] for _ in queries]
+        for each, received in zip(queries, outcomes, strict=True):
+            self.member.submit(each, received.append)
+        self.member.router.route()
         return outcomes
 
     def execute(self, text: str, **options: Any) -> Outcome:

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
+    FEATURE_LEVEL,
     DisableWrites,
     EnableWrites,
     HashPoint,
@@ -47,7 +48,7 @@ from faunadb.state_machine import (
     WritesEnabled,
     describe,
 )
-from faunadb.store.idempotency import REQUEST_HORIZON_US
+from faunadb.store.idempotency import REQUEST_HORIZON_US, RequestTable
 from faunadb.store.keyspace.keys import REQUESTS, document_prefix, suffix
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
 from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
@@ -200,7 +201,7 @@ def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
     assert (
         NoopApplied(1),
         ConfigurationApplied(2, 2, b"members"),
-        Applied(3, write),
+        Applied(3, (write,)),
         CeilingRaised(4, START + 10),
         WorkerLeased(5, 3, b"p", 0),
         WritesEnabled(6),
@@ -251,10 +252,10 @@ def test_unsupported_feature_level_is_rejected() -> None:
     kv = MemoryKeyValue()
     StateMachine(kv).apply([entry(1, transaction(1, {1: 1}))])
     with pytest.raises(Corrupt, match=r"too-new: .* start the later version"):
-        StateMachine(kv).apply([entry(2, RaiseFeatureLevel(2))])
+        StateMachine(kv).apply([entry(2, RaiseFeatureLevel(FEATURE_LEVEL + 1))])
     assert (1, 1) == StateMachine(kv).record.applied
 
-    StateMachine(kv, supported_level=2).apply([entry(2, RaiseFeatureLevel(2))])
+    StateMachine(kv, FEATURE_LEVEL + 1).apply([entry(2, RaiseFeatureLevel(FEATURE_LEVEL + 1))])
 
     with pytest.raises(Corrupt, match="too-new"):
         StateMachine(kv)
@@ -296,7 +297,7 @@ def test_idempotency_records_expire_by_request_creation_time() -> None:
             [entry(number, transaction(created_us, {1: number}, request_id(number, created_us)))]
         )
     with kv.read() as reader:
-        found = machine.find_request(reader, request_id(1, START + 1000))
+        found = RequestTable(reader).find(request_id(1, START + 1000))
         assert found is not None
         assert START + 1000 == found.ts
     late = START + REQUEST_HORIZON_US + 10_000_000
@@ -306,7 +307,7 @@ def test_idempotency_records_expire_by_request_creation_time() -> None:
         sizes.append(sum(key.startswith(REQUESTS) for key in kv.pairs))
     assert [976, 0, 0, 0] == sizes
     with kv.read() as reader:
-        assert machine.find_request(reader, request_id(1, START + 1000)) is None
+        assert RequestTable(reader).find(request_id(1, START + 1000)) is None
         assert compute_state_hash(reader) == machine.record.state_hash
 
 
@@ -341,7 +342,7 @@ def test_idempotency_records_expire_correctly_when_applied_out_of_order() -> Non
     machine.apply([entry(3, transaction(late, {1: 3}, request_id(3, late)))])
     with kv.read() as reader:
         known = [
-            machine.find_request(reader, request_id(number, created_us)) is not None
+            RequestTable(reader).find(request_id(number, created_us)) is not None
             for number, created_us in ((1, young), (2, START), (3, late))
         ]
     assert [True, False, True] == known

@@ -52,6 +52,7 @@ def fault_free_options(disaster: str = "") -> Options:
         disk_ms=0.5,
         link_messages_max=LINK_MESSAGES_MAX,
         quorum_first=False,
+        burst_ms=0,
         disaster=disaster,
     )
 
@@ -63,6 +64,17 @@ def test_fault_free_run_has_no_unknown_outcomes() -> None:
     assert {} == result.faults
     assert 0 == result.operations_unknown
     assert result.operations_ok > 50
+
+
+def test_bursts_of_requests_form_batches() -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), clients=6, think_ms=2, burst_ms=10, without_request_id=0.8
+    )
+    result = Simulation(1, options=options).run()
+
+    assert "" == result.violation
+    assert result.coverage["batch of transactions"] > 20
+    assert result.coverage["shared idempotency record"] > 10
 
 
 def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:

@@ -17,7 +17,7 @@ from enum import IntEnum
 from typing import Literal, Protocol
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Transaction, decode_payload
+from faunadb.model.codec import decode_payload, transactions_in
 from faunadb.node.cluster.peer_health import is_unresponsive
 from faunadb.ports import Verdict, WriteCost
 from faunadb.raft.core import Core
@@ -51,6 +51,10 @@ class LocalDisk(Protocol):
         """Decide about writes beyond the last measurement. After `WAIT`, space is reclaimed."""
         ...
 
+    def has_room(self, cost: WriteCost) -> bool:
+        """Return whether `check` would accept any writes of this cost. Nothing is reclaimed."""
+        ...
+
 
 class DiskAdmission:
     """Tracks the admission level of each voter and decides which writes the leader accepts."""
@@ -75,6 +79,12 @@ class DiskAdmission:
             verdict = Verdict.WAIT  # the claims are estimates, so measure before refusing
         self.is_waiting |= verdict is Verdict.WAIT
         return verdict
+
+    def has_room(self, cost: WriteCost) -> bool:
+        """Return whether `check` would accept any writes of this cost. Nothing is reclaimed."""
+        return self._majority_level >= WriteAdmission.ALL and self._disk.has_room(
+            self._claimed + cost
+        )
 
     def may_append(self, cost: WriteCost) -> bool:
         """Return False while a follower must ignore entries in order to get space back first."""
@@ -148,8 +158,8 @@ def append_cost(block: bytes) -> WriteCost:
         with suppress(Malformed):  # Raft or the state machine reports it
             for entry in split_entries(block):
                 if entry.kind is EntryKind.DATA and len(entry.raw) >= COUNTED_ENTRY_BYTES_MIN:
-                    payload = decode_payload(entry.payload)
-                    pairs += len(payload.writes) if isinstance(payload, Transaction) else 0
+                    transactions = transactions_in(decode_payload(entry.payload))
+                    pairs += sum([len(transaction.writes) for transaction in transactions])
     return WriteCost(len(block), pairs)
 
 

@@ -19,10 +19,12 @@ class FeatureLevels:
 
     def __init__(self) -> None:
         self._reported: dict[int, int] = {}
+        self._proposed = 0
 
     def reset(self) -> None:
         """Discard the reported levels when this member gains or loses leadership."""
         self._reported.clear()
+        self._proposed = 0
 
     def record(self, member: int, level: int) -> None:
         """Record the highest level that `member` supports."""
@@ -42,6 +44,12 @@ class FeatureLevels:
     def next_level(
         self, leader: MemberId, configuration: Configuration, current: int
     ) -> int | None:
-        """Return the level to propose, or None unless every member supports more than `current`."""
+        """Return the level to propose, or None unless every member supports more than `current`.
+
+        Each level is returned once.
+        """
         common = self.common([leader, *(peer.id for peer in configuration.all_peers())])
-        return common if common > current else None
+        if common <= max(current, self._proposed):
+            return None
+        self._proposed = common
+        return common

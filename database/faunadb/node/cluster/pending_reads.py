@@ -5,42 +5,37 @@ that index must delay the read, or it would miss committed writes (safety rule 8
 `docs/internals/safety.md`).
 """
 
-from collections.abc import Callable
-
-import msgspec
-
-Resume = Callable[[], None]
+from collections.abc import Iterable
+from typing import Generic, Protocol, TypeVar
 
 
-class _PendingRead(msgspec.Struct):
-    index: int
-    deadline_s: float
-    resume: Resume
+class _HasDeadline(Protocol):
+    deadline_s: float  # on the monotonic clock
 
 
-class PendingReads:
-    """The delayed reads of one member, in order of arrival. Deadlines are monotonic seconds."""
+R = TypeVar("R", bound=_HasDeadline)
+
+
+class PendingReads(Generic[R]):
+    """The delayed reads of one member, in order of arrival."""
 
     def __init__(self) -> None:
-        self._reads: list[_PendingRead] = []
+        self._reads: list[tuple[int, R]] = []
 
     def __len__(self) -> int:
         return len(self._reads)
 
-    def add(self, index: int, deadline_s: float, resume: Resume) -> None:
-        """Delay a read until `index` is applied. Calling `resume` evaluates the read."""
-        self._reads.append(_PendingRead(index, deadline_s, resume))
+    def add(self, index: int, reads: Iterable[R]) -> None:
+        """Delay reads until `index` is applied."""
+        self._reads += [(index, read) for read in reads]
 
-    def take_ready(self, applied: int) -> list[Resume]:
+    def take_ready(self, applied: int) -> list[R]:
         """Remove and return the reads whose index is at most `applied`."""
-        ready = [read.resume for read in self._reads if read.index <= applied]
+        ready = [read for index, read in self._reads if index <= applied]
         if ready:
-            self._reads = [read for read in self._reads if read.index > applied]
+            self._reads = [waiting for waiting in self._reads if waiting[0] > applied]
         return ready
 
     def drop_expired(self, now_s: float) -> None:
-        """Discard reads that are past their deadline, so that a stalled log cannot pile them up.
-
-        The router sends the timeout error to the client.
-        """
-        self._reads = [read for read in self._reads if read.deadline_s > now_s]
+        """Discard the reads that are past their deadline. The router responds to them."""
+        self._reads = [waiting for waiting in self._reads if waiting[1].deadline_s > now_s]

@@ -7,6 +7,7 @@ breaks, and both sides are then notified.
 The safety rules cited here are listed in `docs/internals/safety.md`.
 """
 
+from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 import msgspec
@@ -106,9 +107,23 @@ class RateUsage(msgspec.Struct, frozen=True, array_like=True, tag=10):
     usage: Usage
 
 
+class ForwardBatch(msgspec.Struct, frozen=True, array_like=True, tag=11):
+    """Several `Forward` messages. Requires `BATCH_FEATURE_LEVEL`."""
+
+    messages: list[Forward]
+
+
+class ForwardedBatch(msgspec.Struct, frozen=True, array_like=True, tag=12):
+    """Several `Forwarded` messages. Requires `BATCH_FEATURE_LEVEL`."""
+
+    messages: list[Forwarded]
+
+
 NodeMessage = (
     Forward
     | Forwarded
+    | ForwardBatch
+    | ForwardedBatch
     | ReadPointRequest
     | ReadPoint
     | MemberStatus
@@ -118,13 +133,38 @@ NodeMessage = (
     | CancelForward
     | RateUsage
 )
+Batchable = Sequence[Forward] | Sequence[Forwarded]
 NODE_MESSAGE_KIND = 1
+BATCH_BYTES_MAX = 64 * 1024  # a larger message is sent alone
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[NodeMessage] = msgspec.msgpack.Decoder(NodeMessage)
 
 
 def encode_node_message(message: NodeMessage) -> bytes:
     return _encoder.encode(message)
+
+
+def encode_in_batches(messages: Batchable, bytes_max: int) -> Iterator[tuple[int, bytes]]:
+    """Yield (number of messages, body) for as few bodies of up to `bytes_max` as possible."""
+    encode = _encoder.encode
+    parts: list[bytes] = []
+    size = 0
+    for message in messages:
+        raw = encode(message)
+        if parts and size + len(raw) > bytes_max:
+            yield len(parts), _join(message, parts)
+            parts, size = [], 0
+        parts.append(raw)
+        size += len(raw)
+    if parts:
+        yield len(parts), _join(messages[0], parts)
+
+
+def _join(example: Forward | Forwarded, parts: list[bytes]) -> bytes:
+    if len(parts) == 1:
+        return parts[0]
+    batch_type = ForwardBatch if isinstance(example, Forward) else ForwardedBatch
+    return _encoder.encode((batch_type.__struct_config__.tag, list(map(msgspec.Raw, parts))))
 
 
 def decode_node_message(body: bytes | memoryview) -> NodeMessage:

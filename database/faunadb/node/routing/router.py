@@ -5,13 +5,17 @@ to the leader, which may be this member. Clients are never redirected. A forward
 remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
 safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
+Queries are collected and routed in `flush_batch`. The writes of a batch get their request IDs
+together and travel in one message, and its reads share one read point request.
+
 Invariants: no asyncio and no I/O. Events arrive as method calls and results leave in callbacks.
 
 Note: once a write has been sent to a leader, its outcome may be unknown. A refusal shows only that
 this attempt was not applied. An earlier attempt may have been.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -35,6 +39,7 @@ from faunadb.node.query.request import (
 )
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.routing.messages import (
+    Batchable,
     CancelForward,
     Forward,
     Forwarded,
@@ -43,11 +48,12 @@ from faunadb.node.routing.messages import (
     ReadPointRequest,
 )
 from faunadb.node.routing.staleness import StaleReads
-from faunadb.node.run_queue import Work
+from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
+from faunadb.store.idempotency import GROUP_NONCE_BYTES, GROUP_REQUESTS_MAX
 
 QUERIES_PENDING_MAX = 8192  # client queries accepted but not yet responded to
 # Size of the random first call ID: large enough that two processes do not collide, and small enough
@@ -63,6 +69,27 @@ class NotLeader(Exception):
 Done = Callable[[Outcome | NotLeader], None]
 ReadDone = Callable[[Outcome | NotReadOnly], None]
 PointDone = Callable[[ReadPoint], None]
+
+
+class Write(msgspec.Struct):
+    """A query for the leader to evaluate. `done` is called exactly once."""
+
+    query: Query
+    deadline_s: float
+    done: Done
+
+
+class Read(msgspec.Struct):
+    """A read-only query to evaluate at `ts` microseconds. `done` is called at most once."""
+
+    query: Query
+    ts: int
+    deadline_s: float
+    done: ReadDone
+
+
+def tenant_path(call: "Write | Read | _Pending") -> TenantPath:
+    return call.query.tenant.path
 
 
 class LocalMember(Protocol):
@@ -85,16 +112,16 @@ class LocalMember(Protocol):
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
         ...
 
-    def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        """Evaluate a write as the leader. Calls `done(NotLeader())` on any other member."""
+    def write(self, writes: Sequence[Write]) -> None:
+        """Evaluate writes as the leader. On any other member they end with `NotLeader`."""
         ...
 
     def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
         """Issue read timestamps as the leader. On any other member the point's `ts` is 0."""
         ...
 
-    def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
-        """Evaluate a read-only query at `point`, once this member has applied its index."""
+    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+        """Evaluate read-only queries once this member has applied the log entry `index`."""
         ...
 
     def cancel(self, query: Query) -> None:
@@ -107,23 +134,31 @@ class LocalMember(Protocol):
 
     def send(self, to: MemberId, message: NodeMessage) -> bool: ...
 
+    def send_all(self, to: MemberId, messages: Batchable) -> int:
+        """Send messages in order until one is refused, and return how many were accepted."""
+        ...
+
 
 class _Pending(msgspec.Struct):
     """An accepted query that has no response yet."""
 
+    call: int
     query: Query
     reply: Reply
     deadline_s: float
-    read_only: bool
     hold_until_s: float  # when to fail with HTTP 429 if there is still no leader
+    read_only: bool = True
     sent_to: MemberId = NO_MEMBER
     proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
     send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
     is_cancelled: bool = False  # the client has disconnected
-    is_finished: bool = False
 
     def cancel(self) -> None:
         self.is_cancelled = True
+
+    def mark_sent(self, leader: MemberId) -> None:
+        self.sent_to, self.proposed = leader, True
+        self.send_count += 1
 
 
 class _ReadBatch(msgspec.Struct, frozen=True):
@@ -138,23 +173,21 @@ class _ReadBatch(msgspec.Struct, frozen=True):
 class Router:
     """Routes queries, retries them across leader changes, and responds to each exactly once.
 
-    `run` runs work now or in a later batch. Routing compiles the query, so it must take its turn.
+    Routing compiles the query, so it must take its turn in `run_queue`.
     """
 
     def __init__(
-        self,
-        local: LocalMember,
-        clock: Clock,
-        random: Random,
-        run: Callable[[Work, TenantPath], None] = lambda work, _: work(),
+        self, local: LocalMember, clock: Clock, random: Random, run_queue: RunQueue
     ) -> None:
-        self._run = run
+        self._run_queue = run_queue
         self._local, self._clock, self._random = local, clock, random
         self._pending: dict[int, _Pending] = {}
         # Start at a random call ID, because a leader may still respond to calls from this member's
         # previous process.
         self._calls = int.from_bytes(random.bytes(CALL_ID_BYTES), "big")
         self._unsent: list[int] = []  # calls waiting for a reachable leader
+        self._arrived: list[_Pending] = []  # queries that are not classified yet
+        self._writes: list[int] = []  # calls that go to the leader at the end of this batch
         self._reads: list[int] = []  # calls that need a read point at the end of this batch
         self._read_batches: dict[int, _ReadBatch] = {}
         self.stale_reads = StaleReads()
@@ -162,6 +195,11 @@ class Router:
     @property
     def pending_count(self) -> int:
         return len(self._pending)
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether queries are waiting for `flush_batch`."""
+        return bool(self._arrived or self._writes or self._reads)
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a query, and call `reply` exactly once with its outcome.
@@ -175,40 +213,61 @@ class Router:
 
         now = self._clock.monotonic_s()
         deadline = now + query.timeout_ms / 1000
-        call = self._next_call()
-        pending = self._pending[call] = _Pending(
-            query,
-            reply,
-            deadline,
-            read_only=True,
-            hold_until_s=min(deadline, now + HOLD_WITHOUT_LEADER_S),
-        )
-        self._run(lambda: self._route(call), query.tenant.path)
-        # The caller's reference to a finished query would form a cycle that keeps its body alive.
-        return None if pending.is_finished else pending.cancel
-
-    def _route(self, call: int) -> None:
-        pending = self._pending.get(call)
-        if pending is None:
-            return
-        if pending.is_cancelled:
-            self._finish(call, DeadlineExceeded(CANCELLED))
-            return
-        try:
-            pending.read_only = self._local.is_read_only(pending.query)
-        except FaunaError as error:
-            self._finish(call, error)
-        else:
-            self._dispatch(call)
+        hold_until_s = min(deadline, now + HOLD_WITHOUT_LEADER_S)
+        pending = _Pending(self._next_call(), query, reply, deadline, hold_until_s)
+        self._pending[pending.call] = pending
+        self._arrived.append(pending)
+        return pending.cancel
 
     def flush_batch(self) -> None:
-        """Request the read points for all reads of the current batch in one message."""
+        """Route the queries of the current batch, and request one read point for its reads."""
+        self.route()
         if self._reads:
             reads, self._reads = self._reads, []
-            self._request_read_points(reads)
+            self._request_read_points(self._serve_stale(reads))
         stale_reads = self.stale_reads
         if stale_reads.is_renewing and stale_reads.is_renewal_due(self._clock.monotonic_s()):
             self._request_timestamps([], count=1, highest=0)
+
+    def route(self) -> None:
+        """Classify the queries that have arrived, and pass the writes to the leader."""
+        if self._arrived:
+            arrived, self._arrived = self._arrived, []
+            self._classify(arrived)
+        if self._writes:
+            writes, self._writes = self._writes, []
+            self._send_writes([self._pending[call] for call in writes if call in self._pending])
+
+    def _classify(self, arrived: Sequence[_Pending]) -> None:
+        for pending in self._run_queue.in_slice(arrived, tenant_path, self._classify):
+            if pending.is_cancelled:
+                self._finish(pending.call, DeadlineExceeded(CANCELLED))
+            elif pending.call in self._pending:
+                try:
+                    pending.read_only = self._local.is_read_only(pending.query)
+                except FaunaError as error:
+                    self._finish(pending.call, error)
+                else:
+                    self._dispatch(pending.call)
+
+    def _serve_stale(self, reads: list[int]) -> list[int]:
+        """Evaluate the reads whose staleness bound can be proven, and return the others."""
+        pending = [self._pending[call] for call in reads if call in self._pending]
+        if not any(each.query.max_staleness_ms for each in pending):
+            return reads
+        (index, last_ts), now_s = self._local.stored, self._clock.monotonic_s()
+        proven, others = [], []
+        for each in pending:
+            ts = None
+            if each.query.max_staleness_ms:
+                ts = self.stale_reads.timestamp(each.query, now_s, index, last_ts)
+            if ts is None:
+                others.append(each.call)
+            else:
+                proven.append(self._read(each.call, ts))
+        if proven:
+            self._local.read_at(index, proven)
+        return others
 
     def _request_read_points(self, reads: list[int]) -> None:
         reads = [read for read in reads if read in self._pending]
@@ -297,51 +356,55 @@ class Router:
             self._finish(call, _unanswered_error(pending, now, "This member has left the cluster."))
 
     def _dispatch(self, call: int) -> None:
-        pending = self._pending[call]
-        if pending.query.max_staleness_ms and pending.read_only and self._read_stale(call):
-            return
+        (self._reads if self._pending[call].read_only else self._writes).append(call)
+
+    def _send_writes(self, writes: list[_Pending]) -> None:
         leader = self._local.leader
         if not leader:
-            self._unsent.append(call)
-        elif pending.read_only:
-            self._reads.append(call)
-        elif not self._ensure_request_id(pending):
-            self._unsent.append(call)
-        elif leader == self._local.own_id:
-            pending.sent_to, pending.proposed = leader, True
-            pending.send_count += 1
-            self._local.write(
-                pending.query, pending.deadline_s, lambda o: self._on_local_outcome(call, o)
-            )
-        else:
-            self._forward(call, pending, leader)
-
-    def _read_stale(self, call: int) -> bool:
-        """Evaluate a read without the leader, or return False if its bound cannot be proven."""
-        index, last_ts = self._local.stored
-        query, now_s = self._pending[call].query, self._clock.monotonic_s()
-        ts = self.stale_reads.timestamp(query, now_s, index, last_ts)
-        if ts is not None:
-            self._read_at(call, ReadPoint(call, ts, index))
-        return ts is not None
-
-    def _forward(self, call: int, pending: _Pending, leader: MemberId) -> None:
-        remaining_ms = int((pending.deadline_s - self._clock.monotonic_s()) * 1000)
-        if remaining_ms <= 0:
-            self._finish(
-                call,
-                _unanswered_error(
-                    pending, self._clock.monotonic_s(), "The deadline passed before forwarding."
-                ),
-            )
+            self._unsent += [pending.call for pending in writes]
             return
-        query = msgspec.structs.replace(pending.query, timeout_ms=remaining_ms)
-        if self._local.send(leader, Forward(call, query)):
-            pending.sent_to = leader
-            pending.proposed = True
-            pending.send_count += 1
-        else:
-            self._unsent.append(call)
+        writes = self._with_request_ids(writes)
+        if leader != self._local.own_id:
+            self._forward(writes, leader)
+            return
+        for pending in writes:
+            pending.mark_sent(leader)
+        done = self._on_local_outcome
+        self._local.write([Write(p.query, p.deadline_s, partial(done, p.call)) for p in writes])
+
+    def _with_request_ids(self, writes: list[_Pending]) -> list[_Pending]:
+        """Give an ID to each write that has none, so that resending it is safe.
+
+        Return the writes that have one. The others wait until the cluster time is known. The local
+        clock is not used for the IDs because it may be wrong.
+        """
+        without = [pending for pending in writes if pending.query.request is None]
+        now_us = self._local.now_us() if without else 0
+        if not now_us:
+            self._unsent += [pending.call for pending in without]
+            return [pending for pending in writes if pending.query.request is not None]
+        for start in range(0, len(without), GROUP_REQUESTS_MAX):
+            group = self._random.bytes(GROUP_NONCE_BYTES)
+            for position, pending in enumerate(without[start : start + GROUP_REQUESTS_MAX]):
+                request = RequestId(now_us, group + position.to_bytes())
+                pending.query = msgspec.structs.replace(pending.query, request=request)
+        return writes
+
+    def _forward(self, writes: list[_Pending], leader: MemberId) -> None:
+        now_s, forwards, late = self._clock.monotonic_s(), [], []
+        for pending in writes:
+            if (remaining_ms := int((pending.deadline_s - now_s) * 1000)) > 0:
+                query = msgspec.structs.replace(pending.query, timeout_ms=remaining_ms)
+                forwards.append(Forward(pending.call, query))
+            else:
+                late.append(pending)
+        sent_count = self._local.send_all(leader, forwards)
+        for forward in forwards[:sent_count]:
+            self._pending[forward.call].mark_sent(leader)
+        self._unsent += [forward.call for forward in forwards[sent_count:]]
+        for pending in late:
+            error = _unanswered_error(pending, now_s, "The deadline passed before forwarding.")
+            self._finish(pending.call, error)
 
     def _on_local_outcome(self, call: int, outcome: Outcome | NotLeader) -> None:
         if isinstance(outcome, NotLeader):
@@ -367,22 +430,17 @@ class Router:
             if batch and batch.issues_timestamps:
                 stored, _ = self._local.stored
                 self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, stored)
-            ts = point.ts
+            ts, evaluations = point.ts, []
             for read in reads:
                 is_probe = self._pending[read].query.is_probe
-                self._read_at(
-                    read, ReadPoint(point.call, point.ts if is_probe else ts, point.index)
-                )
+                evaluations.append(self._read(read, point.ts if is_probe else ts))
                 ts += not is_probe
+            if evaluations:
+                self._local.read_at(point.index, evaluations)
 
-    def _read_at(self, call: int, point: ReadPoint) -> None:
+    def _read(self, call: int, ts: int) -> Read:
         pending = self._pending[call]
-        self._local.read_at(
-            pending.query,
-            point,
-            pending.deadline_s,
-            lambda outcome: self._on_read_outcome(call, outcome),
-        )
+        return Read(pending.query, ts, pending.deadline_s, partial(self._on_read_outcome, call))
 
     def _on_read_outcome(self, call: int, outcome: Outcome | NotReadOnly) -> None:
         if not isinstance(outcome, NotReadOnly):
@@ -400,7 +458,7 @@ class Router:
                 # Use a new call ID so that a late response to the earlier attempt is ignored. It
                 # may no longer be true once the new attempt is applied.
                 del self._pending[call]
-                call = self._next_call()
+                call = pending.call = self._next_call()
                 self._pending[call] = pending
             pending.sent_to = NO_MEMBER
             self._unsent.append(call)
@@ -417,26 +475,11 @@ class Router:
             return
         if isinstance(outcome, FaunaError) and pending.send_count > 1:
             outcome = OutcomeUnknown(f"{outcome} An earlier leader may have applied it.")
-        pending.is_finished = True
         pending.reply(outcome)
 
     def _next_call(self) -> int:
         self._calls += 1
         return self._calls
-
-    def _ensure_request_id(self, pending: _Pending) -> bool:
-        """Give a write a request ID if it has none, so that resending it is safe.
-
-        Return False while the cluster time is unknown. The local clock is not used for the ID
-        because it may be wrong.
-        """
-        if pending.query.request is None:
-            now_us = self._local.now_us()
-            if not now_us:
-                return False
-            request_id = RequestId(now_us, self._random.bytes(16))
-            pending.query = msgspec.structs.replace(pending.query, request=request_id)
-        return True
 
 
 def _parse_refusal(data: bytes) -> FaunaError:

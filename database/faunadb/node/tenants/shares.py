@@ -25,7 +25,8 @@ class Shares:
     def allows(self, path: TenantPath, amount: int) -> bool:
         """Return whether the tenant may take `amount` more."""
         free = self._capacity - self.used - amount
-        if not path or path[:1] not in self._held:
+        is_plentiful = self.used + amount <= (HELD_PER_FREE - 1) * free  # no limit below applies
+        if is_plentiful or not path or path[:1] not in self._held:
             return free >= 0
         for branch in _branches(path):
             held = self._held.get(branch)

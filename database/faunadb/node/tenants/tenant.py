@@ -1,6 +1,7 @@
 """The party that a request is charged to, and the limits that apply to it."""
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 import msgspec
 
@@ -45,6 +46,7 @@ def tenant_of(databases: Sequence[Document], secret_id: int, *, is_limited: bool
     return Tenant(path, limits_on_path(databases, REQUESTS_PER_SECOND), min(timeouts, default=0))
 
 
-def branches(path: TenantPath) -> list[TenantPath]:
+@lru_cache(maxsize=1024)
+def branches(path: TenantPath) -> tuple[TenantPath, ...]:
     """Return the nodes from the top of the tree down to `path`."""
-    return [path[:depth] for depth in range(1, len(path) + 1)]
+    return tuple([path[:depth] for depth in range(1, len(path) + 1)])

@@ -13,7 +13,7 @@ Invariants: the job that has run longest is never preempted, so every job finish
 """
 
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import Generic, TypeVar
 
@@ -143,6 +143,6 @@ class WorkerScheduler(Generic[J]):
         )
 
 
-def _nodes(job: Scheduled) -> list[TenantPath]:
+def _nodes(job: Scheduled) -> Sequence[TenantPath]:
     """Return the branches of a job. The root secret is a sibling of the top-level databases."""
     return branches(job.tenant) or [()]

@@ -24,6 +24,7 @@ from faunadb.backup.replay import (
     predict_end,
 )
 from faunadb.errors import Corrupt
+from faunadb.model.codec import decode_payload, encode_payload, payload_of, transactions_in
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.state_machine import describe
 from faunadb.store.metadata import StateMetadata, metadata_pair
@@ -126,6 +127,30 @@ def test_time_target_stops_before_the_first_later_transaction(objects: ObjectSto
             index for index in range(1, len(LOG) + 1) if state_at(index)[1].last_ts <= target_us
         ]
         assert (target_us, until[-1]) == (actual.last_ts, actual.applied[1])
+
+
+def test_time_target_selects_single_transactions_of_a_batch(tmp_path: Path) -> None:
+    """The batch is the last entry of its segment, and a later segment follows."""
+    written = [
+        transaction
+        for each in LOG[BASE:]
+        if each.kind == EntryKind.DATA
+        for transaction in transactions_in(decode_payload(each.payload))
+    ]
+    log = LOG[:BASE] + [
+        LogEntry(LOG[-1].term, index, EntryKind.DATA, memoryview(encode_payload(payload_of(part))))
+        for index, part in enumerate((written[:4], written[4:]), BASE + 1)
+    ]
+    objects = FolderObjectStore(tmp_path)
+    put_segments(objects, (1, BASE + 1), (BASE + 2, BASE + 2), log=log)
+    last_index = {state_at(index)[1].last_ts: index for index in range(BASE, len(LOG) + 1)}
+
+    for transaction in written:
+        target = Target(ts_us=transaction.ts)
+        kv, actual = replay(objects, target)
+        assert state_pairs(state_at(last_index[transaction.ts])[0]) == state_pairs(kv)
+        predicted = predict_end(make_plan(objects, MANIFEST, target), objects, no_progress())
+        assert ReplayEnd(*actual.applied, transaction.ts) == predicted
 
 
 def test_timestamps_of_discarded_history_are_not_reissued(objects: ObjectStore) -> None:

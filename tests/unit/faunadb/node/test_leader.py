@@ -28,14 +28,14 @@ from faunadb.model.codec import (
 from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
 from faunadb.node.leader import (
-    BACKLOG_BYTES_MAX,
     RESPONSE_BYTES_MAX,
     Evaluated,
     KnownRequest,
     Leader,
 )
+from faunadb.node.proposals import BACKLOG_BYTES_MAX
 from faunadb.node.query.request import Outcome, Query
-from faunadb.node.routing.router import NotLeader
+from faunadb.node.routing.router import NotLeader, Write
 from faunadb.ports import Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects, ReadSet
@@ -92,6 +92,8 @@ class FakeTip:
     def append(self, index: Index, payload: Payload) -> None:
         self.entries.append((index, payload))
 
+    add = append
+
     def end_view(self) -> None:
         """Do nothing, because no view is open."""
 
@@ -140,6 +142,7 @@ class LeaderHarness:
             backlog_bytes=lambda: self.backlog_bytes,
             cluster_clock=self,
             admission=self,
+            may_batch=lambda: True,
         )
         if granted:
             self.leader.lease_granted()
@@ -160,20 +163,23 @@ class LeaderHarness:
         fits = self.has_reserve if only_deletes else self.has_space
         return Verdict.FITS if fits else Verdict.REFUSED
 
+    def has_room(self, cost: WriteCost) -> bool:
+        return self.has_space
+
     def claim(self, index: Index, cost: WriteCost) -> None:
         """Do nothing."""
 
     def submit(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
         outcomes: list[Outcome | NotLeader] = []
-        self.leader.write(query, self.clock.s + seconds, outcomes.append)
+        self.leader.write([Write(query, self.clock.s + seconds, outcomes.append)])
         return outcomes
 
     def commit(self) -> list[Payload]:
         """Commit all proposed payloads and return them."""
-        raws = self.leader.take_payloads()
+        raws = self.leader.proposals.take_payloads()
         for _ in raws:
             self.log_last += 1
-            self.leader.committed(Index(self.log_last), TERM)
+            self.leader.proposals.committed([(Index(self.log_last), TERM)])
         return [decode(raw) for raw in raws]
 
     def confirm_leadership(self) -> None:
@@ -211,8 +217,8 @@ def test_write_is_acknowledged_when_applied() -> None:
 def test_write_replaced_by_later_term_is_not_leader() -> None:
     harness = LeaderHarness()
     outcomes = harness.submit()
-    harness.leader.take_payloads()
-    harness.leader.committed(Index(BASE + 1), Term(TERM + 1))
+    harness.leader.proposals.take_payloads()
+    harness.leader.proposals.committed([(Index(BASE + 1), Term(TERM + 1))])
 
     assert [NotLeader] == statuses(outcomes)
 
@@ -253,7 +259,7 @@ def test_queries_wait_for_worker_lease() -> None:
     harness = LeaderHarness(granted=False)
     first, second = harness.submit(), harness.submit(seconds=0.5)
     harness.leader.run_background_step()
-    assert [] == harness.leader.take_payloads()
+    assert [] == harness.leader.proposals.take_payloads()
     harness.clock.s += 1
     harness.leader.lease_granted()
     harness.commit()
@@ -290,14 +296,14 @@ def test_proposed_write_has_unknown_outcome_after_deadline() -> None:
     """A retry with the same request ID gets the response."""
     harness = LeaderHarness()
     outcomes = harness.submit(query_with_id(), seconds=1)
-    harness.leader.tick()
+    harness.leader.proposals.expire(harness.clock.s)
     assert [] == outcomes
     harness.clock.s += 1
-    harness.leader.tick()
+    harness.leader.proposals.expire(harness.clock.s)
     assert [OutcomeUnknown] == statuses(outcomes)
     harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(None)
     again = harness.submit(query_with_id())
-    harness.leader.tick()
+    harness.leader.proposals.expire(harness.clock.s)
     harness.commit()
 
     assert [200] == statuses(again)

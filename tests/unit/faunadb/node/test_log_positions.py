@@ -15,12 +15,15 @@ from support.node import Cluster
 from support.node.cluster import query
 
 
-def test_write_submitted_from_callback_is_tracked_by_its_own_index() -> None:
+def test_write_submitted_from_callback_is_tracked_by_its_own_index(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Interleave a membership change with more commits than one apply batch holds.
 
-    Response callbacks submit further writes, as a request with a JWT does. The core appends the
-    configuration entry between them, and only the entries up to it reach the followers.
+    Further writes are evaluated during the apply, as those that wait for a lease are. The core
+    appends the configuration entry between them, and only the entries up to it reach the followers.
     """
+    monkeypatch.setattr("faunadb.node.proposals.SHARED_TRANSACTIONS_MAX", 1)
     cluster = Cluster(3)
     leader = cluster.elect()
     others = cluster.others(leader)
@@ -35,6 +38,7 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index() -> None:
         callback = responses.append if number == count - 100 else lambda _: None
         if number in (count - 100, count - 1000):
             member.submit(query(f"A.create({{id: {9000 + number}}})"), callback)
+            member.router.route()
 
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
@@ -49,7 +53,7 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index() -> None:
     sender, message = [each for each in inbox if isinstance(each[1], AppendResponse)][-1]
     assert isinstance(message, AppendResponse)
     member.received(cluster.nonce(sender), message)
-    member.submit(query("A.create({id: 2})"), lambda _: None)
+    leader.submit(query("A.create({id: 2})"))
     configuration_id, _ = member.core.committed_configuration
     fourth = Peer(MemberId(4), "m4", b"4" * 16)
     member.change_membership(

@@ -3,10 +3,13 @@
 Safety rules are numbered as in docs/internals/safety.md.
 """
 
+import pytest
+
 from faunadb.errors import InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.leader import PROPOSALS_PENDING_MAX
 from faunadb.node.query.request import NotReadOnly, Outcome
+from faunadb.node.routing.router import Read
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
 from faunadb.store.idempotency import REQUEST_HORIZON_US
@@ -114,9 +117,8 @@ def test_read_point_before_schema_change_sees_old_schema(one: Host) -> None:
     one.data('Collection.create({name: "B"}).name')
     responses: list[Outcome | NotReadOnly] = []
     for ts in (before, one.state.last_ts):
-        one.state.read_at(
-            query("B.all().count()"), ts, one.clock.monotonic_s() + 1, responses.append
-        )
+        deadline_s = one.clock.monotonic_s() + 1
+        one.state.read_at([Read(query("B.all().count()"), ts, deadline_s, responses.append)])
 
     assert [400, 200] == [a.http_status for a in responses if isinstance(a, QueryResponse)]
 
@@ -502,8 +504,9 @@ def stored_applied_index(host: Host) -> int:
 # ---------------------------------------------------------------- lagging members
 
 
-def test_lagging_member_applies_in_batches(three: Cluster) -> None:
+def test_lagging_member_applies_in_batches(three: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Between batches it can respond to heartbeats and probes."""
+    monkeypatch.setattr("faunadb.node.proposals.SHARED_TRANSACTIONS_MAX", 1)
     leader = three.leaders()[-1]
     follower = three.others(leader)[0]
     stall_log(follower)

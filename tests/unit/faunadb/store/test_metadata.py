@@ -10,10 +10,9 @@ from faunadb.state_machine import StateMachine
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.idempotency import (
     RESPONSE_BYTES_MAX,
-    find_request,
+    RequestTable,
     is_in_window,
-    request_key,
-    request_pair,
+    request_pairs,
     response_to_store,
 )
 from faunadb.store.keyspace.ids import EPOCH_MS, SHARES, IdSource
@@ -131,17 +130,17 @@ def test_idempotency_record_round_trips() -> None:
     kv, request = MemoryKeyValue(), RequestId(5, b"n" * 16)
     response = QueryResponse(200, b"1", "", 1, 0)
     with kv.read() as reader:
-        assert find_request(reader, request) is None
-        key, raw = request_pair(request, Transaction(7, 7, (), request, response))
+        assert RequestTable(reader).find(request) is None
+        ((key, raw),) = request_pairs([Transaction(7, 7, (), request, response)])
         kv.pairs[key] = raw
-        found = find_request(reader, request)
+        found = RequestTable(reader).find(request)
         assert found is not None
         assert (7, response) == (found.ts, found.response)
         kv.pairs[key] = b"\xc1"
         with pytest.raises(Malformed):
-            find_request(reader, request)
+            RequestTable(reader).find(request)
     with pytest.raises(AssertionError, match="invalid request id"):
-        request_key(RequestId(5, b"short"))
+        request_pairs([Transaction(7, 7, (), RequestId(5, b"short"))])
 
 
 def test_request_id_window_is_two_minutes_back_and_one_ahead() -> None:

@@ -16,6 +16,7 @@ from faunadb.model.codec import (
     Transaction,
 )
 from faunadb.store.effects import Effects, ReadSet, conflicts
+from faunadb.store.idempotency import RequestTable
 from faunadb.store.overlay import ConflictWindow, Overlay
 from support.store import StoreHarness, collection, delete_document, put_document
 
@@ -106,14 +107,14 @@ def test_new_leader_loads_inherited_entries() -> None:
             new.ceiling,
             new.open_for_clients,
         )
-        found = new.find_request(reader, REQUEST)
+        found = new.find_request(RequestTable(reader), REQUEST)
         assert found is not None
         assert 50 == found.ts
         assert b"x" == new.over(reader).get(b"d12345678")
         assert not new.window.covers(5)
         assert new.window.covers(6)
         new.prune(2)
-        assert new.find_request(reader, REQUEST) is None
+        assert new.find_request(RequestTable(reader), REQUEST) is None
         assert new.over(reader).get(b"d12345678") is None
 
 

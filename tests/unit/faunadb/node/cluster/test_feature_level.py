@@ -1,5 +1,6 @@
 """The cluster raises its feature level only when every member supports the new level."""
 
+from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.raft.events import ChangeOp, ChangeRequested
 from support.node import Cluster
 from support.node.helpers import SECONDS
@@ -12,7 +13,7 @@ def test_feature_level_rises_after_last_member_upgrades(three: Cluster) -> None:
         three.tick(2 * SECONDS)
         levels.append({each.state.feature_level for each in three.hosts})
 
-    assert [{1}, {1}, {2}] == levels
+    assert [{FEATURE_LEVEL}, {FEATURE_LEVEL}, {FEATURE_LEVEL + 1}] == levels
 
 
 def test_unreachable_member_blocks_feature_level(three: Cluster) -> None:
@@ -25,12 +26,12 @@ def test_unreachable_member_blocks_feature_level(three: Cluster) -> None:
     leader.member.transfer_leadership(successor.id)
     three.elect(after=leader)
     three.tick(2 * SECONDS)
-    assert {1} == {host.state.feature_level for host in three.hosts}
+    assert {FEATURE_LEVEL} == {host.state.feature_level for host in three.hosts}
 
     three.cut_links.clear()
     three.tick(3 * SECONDS)
 
-    assert {2} == {host.state.feature_level for host in three.hosts}
+    assert {FEATURE_LEVEL + 1} == {host.state.feature_level for host in three.hosts}
 
 
 def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> None:
@@ -57,4 +58,4 @@ def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> 
     assert configuration_id == old.member.core.last
     others[0].log.stalled = False
     three.tick(5 * SECONDS)
-    assert {2} == {host.state.feature_level for host in others}
+    assert {FEATURE_LEVEL + 1} == {host.state.feature_level for host in others}

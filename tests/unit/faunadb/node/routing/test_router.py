@@ -3,14 +3,15 @@
 Safety rules are numbered as in docs/internals/safety.md.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome, Query
 from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.routing.messages import Forward, Forwarded, NodeMessage, ReadPoint
-from faunadb.node.routing.router import Done, PointDone, ReadDone, Router
+from faunadb.node.routing.messages import Forward, Forwarded
+from faunadb.node.routing.router import PointDone, Read, Router, Write
+from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
 LATE = encode_refusal(DeadlineExceeded("The deadline passed before the query began."))
@@ -47,28 +48,32 @@ class Follower:
     def is_read_only(self, query: Query) -> bool:
         return False
 
-    def write(self, query: Query, deadline_s: float, done: Done) -> None:
+    def write(self, writes: Sequence[Write]) -> None:
         raise AssertionError("this member is not the leader")
 
     def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
         raise AssertionError("this member is not the leader")
 
-    def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
+    def read_at(self, index: int, reads: Sequence[Read]) -> None:
         raise AssertionError("unexpected read")
 
     def now_us(self) -> int:
         return 1
 
-    def send(self, to: MemberId, message: NodeMessage) -> bool:
-        assert isinstance(message, Forward)
-        self.sent.append(message)
-        return True
+    def send_all(self, to: MemberId, messages: Sequence[Forward]) -> int:
+        self.sent += messages
+        return len(messages)
 
 
 def make_router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
     follower, responses = Follower(), list[Outcome]()
-    router = Router(follower, Fixed(), Fixed(first))
-    return router, follower, responses, lambda: router.submit(Query(b"{}"), responses.append)
+    router = Router(follower, Fixed(), Fixed(first), RunQueue(Fixed().monotonic_s))
+
+    def submit() -> None:
+        router.submit(Query(b"{}"), responses.append)
+        router.flush_batch()
+
+    return router, follower, responses, submit
 
 
 def test_rejection_by_second_leader_is_unknown_outcome() -> None:
@@ -77,6 +82,7 @@ def test_rejection_by_second_leader_is_unknown_outcome() -> None:
     submit()
     follower.leader = MemberId(3)
     router.leader_changed()
+    router.flush_batch()
     router.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))
 
     assert 2 == len(follower.sent)

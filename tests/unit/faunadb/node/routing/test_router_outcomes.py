@@ -30,9 +30,12 @@ from faunadb.node.routing.router import (
     Done,
     NotLeader,
     PointDone,
+    Read,
     ReadDone,
     Router,
+    Write,
 )
+from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
 NO_LEADER, ME, OTHER, THIRD = MemberId(0), MemberId(1), MemberId(2), MemberId(3)
@@ -59,7 +62,7 @@ class FakeMember:
         self.reads: list[tuple[Query, ReadPoint, ReadDone]] = []
         self.responses: dict[str, list[Outcome]] = {}
         self.generated_count = 0
-        self.router = Router(self, self, self)
+        self.router = Router(self, self, self, RunQueue(self.monotonic_s))
 
     # The router's ports
 
@@ -81,14 +84,14 @@ class FakeMember:
             raise InvalidRequest("not a query")
         return query.body == READ
 
-    def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        self.writes.append((query, done))
+    def write(self, writes: Sequence[Write]) -> None:
+        self.writes += [(write.query, write.done) for write in writes]
 
     def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
         self.points.append((count, last_txn_ts, done))
 
-    def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
-        self.reads.append((query, point, done))
+    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+        self.reads += [(read.query, ReadPoint(0, read.ts, index), read.done) for read in reads]
 
     def now_us(self) -> int:
         return self.time_us
@@ -98,6 +101,9 @@ class FakeMember:
             self.sent.append((to, message))
         return self.reachable
 
+    def send_all(self, to: MemberId, messages: Sequence[Forward]) -> int:
+        return sum(self.send(to, message) for message in messages)
+
     # Methods for tests
 
     def submit(
@@ -106,6 +112,8 @@ class FakeMember:
         responses = self.responses.setdefault(name, [])
         query = Query(body, timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
         self.router.submit(query, responses.append)
+        if body != READ:  # the tests of reads end their batches themselves
+            self.router.flush_batch()
 
     def advance_time(self, seconds: float) -> None:
         self.now_s += seconds
@@ -114,6 +122,7 @@ class FakeMember:
     def elect(self, leader: MemberId) -> None:
         self.leader = leader
         self.router.leader_changed()
+        self.router.flush_batch()
 
     @property
     def forwards(self) -> list[Forward]:
@@ -248,7 +257,7 @@ def test_write_is_resent_to_new_leader_with_same_request_id() -> None:
 
     first, second = member.forwards
     assert first.query.request == second.query.request is not None
-    assert RequestId(7_000_000, (2).to_bytes(16, "big")) == first.query.request
+    assert RequestId(7_000_000, (2).to_bytes(15, "big") + b"\0") == first.query.request
     assert [1, 2] == [first.query.attempt, second.query.attempt]
     assert [OTHER, THIRD] == [to for to, _ in member.sent]
 
@@ -269,6 +278,7 @@ def test_local_write_is_forwarded_after_losing_leadership() -> None:
     member.leader = OTHER
     member.writes[0][1](NotLeader())
     member.router.leader_changed()
+    member.router.flush_batch()
     respond(member)
 
     assert 1 == len(member.forwards)
@@ -362,6 +372,7 @@ def test_read_that_turns_out_to_write_is_forwarded() -> None:
     member.router.flush_batch()
     member.router.on_read_point(ReadPoint(member.read_point_requests[0].call, 50, 9))
     member.reads[0][2](NotReadOnly())
+    member.router.flush_batch()
     respond(member)
 
     assert [SUCCESS] == member.responses["q"]
@@ -374,6 +385,7 @@ def test_request_id_is_generated_only_once_cluster_time_is_known() -> None:
     assert [] == member.forwards
     member.time_us = 9
     member.router.leader_changed()
+    member.router.flush_batch()
 
     assert [9] == [f.query.request.created_us for f in member.forwards if f.query.request]
 

@@ -1,0 +1,65 @@
+"""The leader's side of forwarding: the writes that other members sent, and their responses.
+
+The responses that become ready during one batch return to each member in one message.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.request import Outcome, Query
+from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.routing.messages import Forward, Forwarded
+from faunadb.node.routing.reply_queue import ReplyQueue
+from faunadb.node.routing.router import LocalMember, NotLeader, Write
+from faunadb.raft.entries import MemberId
+
+
+class ForwardedWrites:
+    """The forwarded writes in progress. `replies` retries the responses that cannot be sent."""
+
+    def __init__(self, local: LocalMember, replies: ReplyQueue) -> None:
+        self._local, self._replies = local, replies
+        self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
+        self._responses = defaultdict[MemberId, list[Forwarded]](list)
+
+    def received(self, sender: MemberId, forwards: Sequence[Forward], now_s: float) -> None:
+        """Evaluate the writes that arrived from `sender` at the monotonic time `now_s`."""
+        writes = []
+        for forward in forwards:
+            key, query = (sender, forward.call), forward.query
+            self._queries[key] = query
+            writes.append(Write(query, now_s + query.timeout_ms / 1000, partial(self._done, key)))
+        self._local.write(writes)
+
+    def cancel(self, sender: MemberId, call: int) -> None:
+        """Stop a write whose client has disconnected, if it needs or has a worker."""
+        if (query := self._queries.get((sender, call))) is not None:
+            self._local.cancel(query)
+
+    def disconnected(self, member: MemberId) -> None:
+        """Stop the writes of `member` and drop their responses. It forwards them again."""
+        for sender, call in list(self._queries):
+            if sender == member:
+                self.cancel(sender, call)
+        self._responses.pop(member, None)
+        self._replies.forget(member)
+
+    def flush(self) -> None:
+        """Send the responses that are ready."""
+        while self._responses:
+            to, responses = self._responses.popitem()
+            for response in responses[self._local.send_all(to, responses) :]:
+                self._replies.reply(to, response)
+
+    def _done(self, key: tuple[MemberId, int], outcome: Outcome | NotLeader) -> None:
+        self._queries.pop(key, None)
+        sender, call = key
+        if isinstance(outcome, QueryResponse):
+            response = Forwarded(call, outcome)
+        elif isinstance(outcome, NotLeader):
+            response = Forwarded(call, not_leader=True)
+        else:
+            response = Forwarded(call, error=encode_refusal(outcome))
+        self._responses[sender].append(response)
