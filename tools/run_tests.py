@@ -77,6 +77,7 @@ SELECTIONS = {
         "replace",
         "rollout",
         "scale",
+        "upgrade",
         "volumes",
     ),
     "extended-e2e-data": _extended_e2e(

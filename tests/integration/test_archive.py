@@ -3,38 +3,28 @@
 Rule numbers refer to `docs/internals/safety.md`.
 """
 
-import contextlib
-import json
-import os
 import signal
-import subprocess
 import time
-import urllib.error
-import urllib.request
-from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from faunadb.backup.archive_format import ArchiveListing, parse_listing
-from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.server.bootstrap import describe as describe_member
-from faunadb.state_machine import describe
-from faunadb.store.keyspace.ports import Reader
+from faunadb.backup.archive_format import ArchiveListing
+from support.process.archive import (
+    ArchiveProcess,
+    applied_state,
+    check_restore_to_index,
+    check_restore_to_time,
+    create_backup,
+    list_archive,
+    run_restore,
+    running_archiver,
+    write_mark,
+)
 from support.process.cluster import (
-    DIE_WITH_PARENT,
-    LOGS,
-    PROGRAM,
-    SECRET,
     Cluster,
-    MemberAddress,
-    MemberProcess,
     cluster,
     free_addresses,
-    make_certificates,
-    run_program,
-    serve_arguments,
     wait_until,
 )
 from support.process.load import load
@@ -42,109 +32,6 @@ from support.process.load import load
 pytestmark = pytest.mark.process
 WRITES_MIN = 1500
 REFUSED, USAGE = 1, 64
-
-
-class ArchiveProcess:
-    """A `faunadb archive` process that writes to `store`."""
-
-    def __init__(self, source: Cluster, store: Path, seeds: Sequence[MemberProcess]) -> None:
-        host = free_addresses(1)[0]
-        self._listen = f"{host.host}:{host.admin_port}"
-        members = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in seeds)
-        self._args = [
-            *("archive", "--members", members, "--cluster-id", source.cluster_id),
-            *("--tls-dir", str(source.folder / "tls" / "backup"), "--store", f"file://{store}"),
-            *("--listen", self._listen, "--flush-interval", "2"),
-        ]
-        self._log = LOGS / source.folder.name / "archive.log"
-        self._process: subprocess.Popen[bytes] | None = None
-
-    def start(self) -> None:
-        with self._log.open("ab") as log:
-            self._process = subprocess.Popen(
-                [*DIE_WITH_PARENT, *PROGRAM, *self._args],
-                stdout=log,
-                stderr=log,
-                stdin=subprocess.DEVNULL,
-            )
-
-    def kill(self, number: int = signal.SIGKILL) -> int:
-        assert self._process is not None
-        if self._process.poll() is None:
-            os.kill(self._process.pid, number)
-        return self._process.wait(60)
-
-    def status(self) -> dict[str, Any]:
-        try:
-            with urllib.request.urlopen(f"http://{self._listen}/status", timeout=10) as response:
-                found: dict[str, Any] = json.loads(response.read())
-                return found
-        except OSError:
-            return {}
-
-    def is_ready(self) -> bool:
-        try:
-            with urllib.request.urlopen(f"http://{self._listen}/readyz", timeout=10) as response:
-                return bool(response.status == 200)
-        except OSError:
-            return False
-
-    def wait_for(self, index: int) -> None:
-        wait_until(lambda: self.status().get("archived_index", 0) >= index, f"{index} is archived")
-
-
-@contextlib.contextmanager
-def running_archiver(
-    source: Cluster, store: Path, seeds: Sequence[MemberProcess]
-) -> Iterator[ArchiveProcess]:
-    archive = ArchiveProcess(source, store, seeds)
-    archive.start()
-    try:
-        yield archive
-    finally:
-        archive.kill()
-
-
-def run_restore(
-    store: Path, source: Cluster, data: Path, *extra_args: str, address: MemberAddress
-) -> tuple[int, Any]:
-    """Run `faunadb restore` and return its exit code and its JSON result or error."""
-    args = [
-        *("restore", "--store", f"file://{store}", "--from-cluster-id", source.cluster_id),
-        *("--backup-id", "b1", "--data-dir", str(data), "--cluster-id", source.cluster_id),
-        *("--incarnation", "2", "--member-id", "9", "--name", address.name),
-    ]
-    completed = run_program(*args, *extra_args, check=False)
-    output = completed.stdout if completed.returncode == 0 else completed.stderr
-    return completed.returncode, json.loads(output.rstrip().rpartition("\n")[2])
-
-
-def list_archive(store: Path, source: Cluster) -> ArchiveListing:
-    return parse_listing(str(path) for path in (store / source.cluster_id / "log").glob("*/*"))
-
-
-def applied_state(member: MemberProcess) -> tuple[int, str]:
-    """Return the applied index and the state hash of a cleanly stopped member."""
-    number = max(path.name for path in member.data_dir.glob("state-*"))
-    found: list[tuple[int, str]] = []
-
-    def describe_and_capture(reader: Reader) -> Any:
-        record = describe(reader)
-        found.append((record.applied[1], record.state_hash.hex()))
-        return describe_member(reader)
-
-    LmdbEngines(member.data_dir).describe(number, describe_and_capture)
-    return found[0]
-
-
-def write_mark(source: Cluster, text: str) -> int:
-    """Set the text of the `Mark` document and return the transaction's timestamp."""
-    leader = source.leader()
-    changed = f'd!.update({{t: "{text}"}})'
-    created = f'Mark.create({{id: "1", t: "{text}"}})'
-    response = leader.query(f'let d = Mark.byId("1")\nif (d.exists()) {changed} else {created}')
-    assert 200 == response.status, response
-    return int(response.body["txn_ts"])
 
 
 def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path) -> None:
@@ -191,66 +78,11 @@ def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path)
         check_invalid_targets(members, store, tmp_path, found)
 
 
-def create_backup(source: Cluster, store: Path) -> int:
-    """Create a backup and return its log index."""
-    admin = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in source.alive)
-    args = ["--cluster-id", source.cluster_id, "--backup-id", "b1", "--store", f"file://{store}"]
-    tls = str(source.folder / "tls" / "backup")
-    completed = run_program("backup", "--members", admin, "--tls-dir", tls, *args)
-    return int(json.loads(completed.stdout)["index"])
-
-
 def sample_lag(archive: ArchiveProcess, lags: list[float]) -> None:
     end_s = time.monotonic() + 8
     while time.monotonic() < end_s:
         lags.append(archive.status().get("lag_s", 0.0))
         time.sleep(0.1)
-
-
-def check_restore_to_index(
-    source: Cluster, store: Path, folder: Path, index: int, state_hash: str
-) -> None:
-    address = free_addresses(1)[0]
-    target = ("--target-index", str(index))
-    code, dry_run = run_restore(
-        store, source, folder / "dry", *target, "--dry-run", address=address
-    )
-    assert (0, index) == (code, dry_run["index"])
-    assert not (folder / "dry").exists()
-    code, result = run_restore(store, source, folder / "at", *target, address=address)
-    assert (0, index, state_hash) == (code, result["index"], result["state_hash"])
-    assert dry_run["txn_ts"] == result["txn_ts"]
-    assert (0, result) == run_restore(store, source, folder / "at", *target, address=address), (
-        "a retry"
-    )
-
-
-def check_restore_to_time(
-    source: Cluster, store: Path, folder: Path, first: int, newest: int
-) -> None:
-    """Check that a restored member serves the data as of the target time."""
-    address = free_addresses(1)[0]
-    when = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(first // 1_000_000))
-    target = ("--target-time", f"{when}.{first % 1_000_000:06d}Z")
-    code, result = run_restore(
-        store, source, folder / f"data-{address.id}", *target, address=address
-    )
-    assert (0, first) == (code, result["txn_ts"])
-    make_certificates(folder / "tls", source.cluster_id, [address])
-    (folder / "root-secret").write_text(SECRET)
-    args = serve_arguments(folder, source.cluster_id, address)
-    args[args.index("--incarnation") + 1] = "2"
-    args[args.index("--member-id") + 1] = "9"
-    log = LOGS / source.folder.name / "restored.log"
-    member = MemberProcess(address, folder / "data-1", args, folder / "tls" / "operator", log)
-    member.start()
-    try:
-        wait_until(member.is_leader, "the restored member is the leader")
-        response = member.query('Mark.byId("1")!.t')
-        assert newest <= member.status()["ts_ceiling"], "timestamps are not reused (safety rule 10)"
-        assert "first" == response.data
-    finally:
-        member.kill()
 
 
 def check_invalid_targets(

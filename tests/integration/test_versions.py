@@ -65,7 +65,7 @@ def mixed_cluster(next_version: dict[str, str]) -> Iterator[Cluster]:
     """A leader on the next version and two followers on the current one."""
     with cluster(3) as members:
         restart_as(members, members[1], next_version)
-        move_leadership(members, members[1])
+        members.move_leadership(members[1])
         yield members
 
 
@@ -76,16 +76,6 @@ def restart_as(members: Cluster, member: MemberProcess, version: dict[str, str])
     member.environment = version
     member.start()
     members.wait_for_catch_up()
-
-
-def move_leadership(members: Cluster, target: MemberProcess) -> None:
-    def try_transfer() -> bool:
-        leader = members.leader()
-        if leader is not target:
-            leader.admin("/cluster/transfer", {"to": target.address.id})
-        return leader is target
-
-    wait_until(try_transfer, f"member {target.address.id} is the leader")
 
 
 def level(member: MemberProcess) -> int:

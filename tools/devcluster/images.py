@@ -64,11 +64,21 @@ def ensure_images() -> tuple[Image, ...]:
         with held("images"):
             missing = [image for image in wanted if not image.archive.exists()]
             if missing:
-                _build(missing)
+                _build(missing, REPOSITORY)
                 _remove_old_archives(wanted)
     for image in wanted:
         image.archive.touch()
     return wanted
+
+
+def ensure_image(target: str, repository: Path) -> Image:
+    """Return one image for another copy of the source, building it if it is missing."""
+    image = Image(target, tag_of(repository))
+    with held("images"):
+        if not image.archive.exists():
+            _build([image], repository)
+        image.archive.touch()
+    return image
 
 
 def push(image: Image, reference: str) -> None:
@@ -120,7 +130,7 @@ def pip_certificates() -> Path | None:
     return Path(path).resolve() if path and Path(path).is_file() else None
 
 
-def _build(missing: Iterable[Image]) -> None:
+def _build(missing: Iterable[Image], repository: Path) -> None:
     install_missing()
     bases = [ensure(BASE), ensure(WORKSHOP)]
     if _bytes_in(_storage()) > STORAGE_BYTES_MAX:
@@ -136,7 +146,7 @@ def _build(missing: Iterable[Image]) -> None:
                 *("--build-arg", f"WORKSHOP_IMAGE={WORKSHOP_IMAGE}"),
                 *("--build-arg", f"BASE_IMAGE={BASE_IMAGE}"),
                 *_pip_settings(),
-                str(REPOSITORY),
+                str(repository),
             )
         with stage(f"writing {image.archive.name}"):
             image.archive.parent.mkdir(parents=True, exist_ok=True)

@@ -250,6 +250,17 @@ class Cluster:
         leader = self.leader()
         return [member for member in self.alive if member is not leader]
 
+    def move_leadership(self, target: MemberProcess) -> None:
+        """Request transfers until `target` is the leader."""
+
+        def try_transfer() -> bool:
+            leader = self.leader()
+            if leader is not target:
+                leader.admin("/cluster/transfer", {"to": target.address.id})
+            return leader is target
+
+        wait_until(try_transfer, f"member {target.address.id} is the leader")
+
     def form(self) -> None:
         """Bootstrap the first member, add the others as voters and enable writes."""
         first = self.members[0]

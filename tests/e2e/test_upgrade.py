@@ -1,0 +1,97 @@
+"""A rolling upgrade from the previous version's image, and a restore of that version's backup."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.failures import Unavailable
+from devcluster.images import Image, ensure_image
+from devcluster.providers.local.node import Node
+from fauna_client import fql
+from faunadb.backup.manifest import MANIFEST
+from faunadb.model.codec import FEATURE_LEVEL
+from support import previous_version
+from support.e2e.backups import BackupEnv, backup_env, take_retained_backup
+from support.e2e.documents import assert_documents_intact
+from support.e2e.restores import POLL_INTERVAL_S, TIMEOUT_S, Restores, format_target_time
+from support.e2e.sessions import connect
+from support.e2e.topology import FAST_UPDATES, Topology, pod_uids, under_load
+
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+MEGABYTES = 5
+
+
+@pytest.fixture
+def previous_image(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Image:
+    """The database image of the previous version, loaded into every node."""
+    machines = kubernetes.machines.nodes.values() if kubernetes.machines else ()
+    nodes = [node for node in machines if isinstance(node, Node)]
+    if not nodes:
+        raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
+    image = ensure_image("faunadb", previous_version.export(tmp_path_factory.mktemp("previous")))
+    for node in nodes:
+        node.load(image.archive)
+    return image
+
+
+def image_spec(reference: str) -> dict[str, str]:
+    repository, _, tag = reference.rpartition(":")
+    return {"repository": repository, "tag": tag}
+
+
+def commit(env: BackupEnv, text: str) -> int:
+    """Run a write and return its timestamp."""
+    with connect(env.database) as client:
+        return client.run(fql(text)).txn_ts
+
+
+def feature_level(env: BackupEnv) -> int:
+    """Return the cluster's feature level, as a new backup records it."""
+    manifest = env.folder(take_retained_backup(env, "level")) / MANIFEST
+    return int(json.loads(manifest.read_bytes())["feature_level"])
+
+
+def test_upgrade_under_load_and_restore_of_earlier_backup(
+    kubernetes: Cluster, namespace: str, previous_image: Image, tmp_path: Path
+) -> None:
+    """The previous version makes the backup and archives the log up to the restore's target."""
+    spec = {"image": image_spec(previous_image.reference), "updateStrategy": FAST_UPDATES}
+    with backup_env(kubernetes, namespace, tmp_path, **spec) as env:
+        database, topology = env.database, Topology(env.database)
+        topology.await_template()
+        topology.await_stable(3)
+        env.archive(enabled=True)
+        before = pod_uids(topology)
+        with under_load(database, "upgrade", clients=8, megabytes=MEGABYTES) as workload:
+            base = take_retained_backup(env, "base")
+            commit(env, 'Collection.create({name: "Mark"})')
+            target_ts = commit(env, 'Mark.create({id: "1"}).id')
+            later_ts = commit(env, 'Mark.create({id: "2"}).id')
+            wait_for(
+                "the marks to be archived",
+                lambda: env.archive_status().get("archived_ts", 0) >= later_ts,
+                seconds_max=TIMEOUT_S,
+                every=POLL_INTERVAL_S,
+            )
+            assert previous_version.FEATURE_LEVEL == feature_level(env)
+
+            topology.edit(image=image_spec(kubernetes.images["faunadb"]))
+            topology.await_true(
+                "the rollout", lambda: not before.items() & pod_uids(topology).items()
+            )
+            topology.await_stable(3)
+            workload.run_until(writes=200)
+        assert [] == workload.client_failures()
+        assert FEATURE_LEVEL == feature_level(env)
+
+        restores = Restores(database)
+        restores.create("back", {"backupName": base, "targetTime": format_target_time(target_ts)})
+        status = restores.await_phase("back", "Completed", "Failed")
+        assert "Completed" == status["phase"], status
+        database.await_ready()
+        with connect(database) as client:
+            assert ["1"] == client.query("Mark.all().map(.id).toArray()")
+        assert_documents_intact(database, MEGABYTES)
