@@ -32,6 +32,7 @@ MUTATIONS = (
         old="if not evaluated.effects.audit and self.proposals.reserve(cost):",
         new="if self.proposals.reserve(cost):",
         test=f"{BATCHES}::test_audited_transaction_has_an_entry_of_its_own",
+        fails_with="Malformed",
     ),
     Mutation(
         name="batch is admitted without disk space",

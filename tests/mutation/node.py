@@ -169,7 +169,7 @@ MUTATIONS = (
         file="node/applied_state.py",
         old="self.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))",
         new="self._read_batch(reads)",
-        test=f"{TESTS}/test_member.py::test_read_sees_applied_writes_before_next_tick",
+        test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_wait_for_it",
     ),
     Mutation(
         name="keys that a scan skips are not counted",

@@ -4,6 +4,7 @@ The store counts the keys that a member visits. It can also advance the member's
 each key, as a read from the disk would.
 """
 
+import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -20,6 +21,7 @@ from faunadb.node.applied_state import BACKLOG_ENTRIES_MAX
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
 from faunadb.node.query.request import Outcome
+from faunadb.node.routing.router import Write
 from faunadb.node.run_queue import SLICE_S
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.buffer import DEAD_RUN_KEYS_MIN
@@ -436,6 +438,8 @@ def test_queries_wait_while_large_transaction_is_staged(
 
     if deliver is not None:
         deliver()
+    elif "update" in text:  # as if forwarded, because routing would outlast the staging
+        leader.member.write([Write(query(text), math.inf, later.append)])
     else:
         later = leader.submit(query(text))
 
