@@ -4,6 +4,7 @@ import math
 import re
 
 _CONTROLS_AND_SPACE = "".join(map(chr, range(33)))
+_PLAIN_DOUBLE = re.compile(r"-?[0-9]+\.[0-9]+")
 _DOUBLE = re.compile(r"[+-]?(NaN|Infinity|((\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?)[fFdD]?)\Z", re.ASCII)
 _HEX_DOUBLE = re.compile(
     r"[+-]?0[xX]([0-9a-fA-F]+\.?|[0-9a-fA-F]*\.[0-9a-fA-F]+)[pP][+-]?\d+[fFdD]?\Z", re.ASCII
@@ -36,6 +37,8 @@ def java_double(value: float) -> str:
 
 def parse_double(text: str) -> float | None:
     """Parse a double like Java's `Double.parseDouble`. Return None if `text` is invalid."""
+    if _PLAIN_DOUBLE.fullmatch(text):
+        return float(text)
     text = text.strip(_CONTROLS_AND_SPACE)
     if _HEX_DOUBLE.match(text):
         try:

@@ -84,6 +84,8 @@ class Buffer:
         self._points.add(keys.schema_prefix(scope))
         # The sorted keys of `own`, built by the first scan that needs them.
         self._order: SortedList[bytes] | None = None
+        # The beginnings of all keys that `own` has had, built by the first `lacks_terms`.
+        self._heads: set[bytes] | None = None
         self._unused: Range = b"", b""  # Prefixes that are known to have no stored version.
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
@@ -121,6 +123,19 @@ class Buffer:
             self._unused = prefix, high
         self._points.add(prefix)  # Another transaction may create it.
         return prefix < high and prefix not in self.own
+
+    def lacks_terms(self, head: bytes, end: bytes) -> bool:
+        """Return True if no entry of any age begins with `head`, a `keys.terms_prefix`.
+
+        This is much cheaper than a scan up to `end`, the successor of `head`, but False proves
+        nothing.
+        """
+        if self._heads is None:
+            self._heads = {prefix[: keys.TERMS_HEAD_BYTES] for prefix in self.own}
+        if head in self._heads or self.reader.first(head, end) is not None:
+            return False
+        self._spans.append(_Span(head, end))
+        return True
 
     def visible(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
@@ -195,6 +210,8 @@ class Buffer:
                 self._order.add(prefix)
             size_bytes += len(prefix) + len(entry.raw)
             own[prefix] = entry
+            if self._heads is not None:
+                self._heads.add(prefix[: keys.TERMS_HEAD_BYTES])
         self.bytes_written = size_bytes
         logged = size_bytes + PAIR_BYTES * len(own)
         if logged > TRANSACTION_BYTES_MAX:

@@ -424,7 +424,7 @@ class QueryView:
                 by_index.append((index, found))
             entries |= found
         if by_index:
-            check_unique(document.id, by_index, self._buffer.live)
+            check_unique(document.id, by_index, self._buffer)
         if (staged := coll.staged) is not None and staged.indexes:
             entries |= self._entries(staged, as_staged(staged, document))
         return entries

@@ -36,14 +36,19 @@ from faunadb.fql.runtime.documents import RESERVED_FIELDS, from_stored, not_foun
 from faunadb.fql.runtime.errors import ConstraintFailure, constraint_error, query_error
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import READ, WRITE, Doc, Lambda, Runtime
-from faunadb.fql.runtime.storable import apply_patch, to_stored, without_nulls
+from faunadb.fql.runtime.storable import (
+    NULL_OR_CONTAINER_TYPES,
+    apply_patch,
+    to_stored,
+    without_nulls,
+)
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 from faunadb.model.times import TIME_MAX
 from faunadb.model.values import Ref, Time
 
 Fields = dict[str, Any]
-_CONTAINER_TYPES = frozenset({dict, list})
+_KEYS = int(SystemCollection.KEY)  # Looking up an enum member takes as long as a call.
 _RESERVED_EXCEPT_ID = RESERVED_FIELDS - {"id"}
 
 
@@ -52,11 +57,12 @@ def check_write_allowed(rt: Runtime, name: str, action: str, coll: int) -> None:
 
     `name` is the method to name in the error. Role predicates are evaluated later.
     """
-    rt.require_effect(WRITE, f"`{name}`")
+    if rt.effect_limit < WRITE:
+        rt.require_effect(WRITE, f"`{name}`")
     if rt.at is not None:
         raise query_error("invalid_write", "Cannot write at a snapshot time in the past.")
     require_privilege(rt, action, coll)
-    if coll <= SystemCollection.KEY:  # Validating a definition reads roles and keys.
+    if coll <= _KEYS:  # Validating a definition reads roles and keys.
         rt.on_admin_data()
 
 
@@ -305,13 +311,14 @@ def put(
     `description` is the action and its subject, for error messages.
     """
     action, subject = description
-    failures = check_fields(rt, definition, fields)
+    failures = check_fields(rt, definition, fields) if definition.fields else []
     if ttl is not None and type(ttl) is not Time:
         failures.append(((("ttl",),), f"Expected Time | Null, provided {provided_type(ttl)}"))
     if failures:
         raise constraint_error(action, subject, failures)
-    stored = without_nulls(fields)
-    if not _CONTAINER_TYPES.isdisjoint(map(type, stored.values())):
+    stored = fields
+    if not NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, fields.values())):
+        stored = without_nulls(fields)
         rt.charge(ENTRY_STEPS * _extra_mva_entries(definition, stored))
     rt.view.put(definition, doc.id, stored, ttl)
     record_write(rt)

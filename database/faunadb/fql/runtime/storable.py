@@ -18,7 +18,7 @@ _SCALAR_TYPES = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime}
 )
 _UNCHANGED_TYPES = _SCALAR_TYPES - {type(None), str}
-_NULL_OR_CONTAINER_TYPES = frozenset({type(None), dict, list})
+NULL_OR_CONTAINER_TYPES = frozenset({type(None), dict, list})
 Path = tuple[str | int, ...]
 
 
@@ -77,7 +77,7 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
 def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
     """Remove null fields at any depth. Nulls in arrays are kept only if `in_arrays` is true."""
     if type(value) is dict:
-        if _NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value.values())):
+        if NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value.values())):
             return value.copy()
         return {
             key: without_nulls(item, in_arrays=in_arrays)

@@ -160,6 +160,8 @@ def _decode_container_tag(tag: str, content: object, depth: int) -> RequestValue
 
 
 def _decode_int(text: str) -> int:
+    if len(text) < 10 and text.isascii() and text.isdecimal():  # Nine digits always fit.
+        return int(text)
     value = _decode_integer(text)
     if value is None or not INT_MIN <= value <= INT_MAX:
         raise InvalidValue("invalid integer")

@@ -30,7 +30,9 @@ class IdSource:
 
     def generate(self, now_us: int) -> int:
         """Return the next ID. Above 64 IDs per millisecond, IDs run ahead of `now_us`."""
-        milliseconds = max(now_us // 1000 - EPOCH_MS, 0)
+        milliseconds = now_us // 1000 - EPOCH_MS
         assert milliseconds <= _MS_MAX
-        self._last = max(self._last + SHARES, milliseconds * _SEQUENCES + self._share)
+        self._last += SHARES
+        if (earliest := milliseconds * _SEQUENCES + self._share) > self._last:
+            self._last = earliest
         return self._last * WORKERS_MAX + self._worker

@@ -16,6 +16,7 @@ from typing import Protocol
 KEY_BYTES_MAX = 511  # LMDB's compiled-in limit
 PAGE_BYTES = 4096
 _PAGE_PAYLOAD_BYTES = PAGE_BYTES - 16
+_SHARED_PAIR_BYTES_MAX = _PAGE_PAYLOAD_BYTES // 2
 _PAIR_OVERHEAD_BYTES = 15  # the node header, its pointer, padding and the checksum
 _OVERFLOW_OVERHEAD_BYTES = 20  # the page header and the checksum
 
@@ -32,7 +33,7 @@ def stored_bytes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
     total = 0
     for key, value in pairs:
         size = len(key) + len(value) + _PAIR_OVERHEAD_BYTES
-        if size <= _PAGE_PAYLOAD_BYTES // 2:
+        if size <= _SHARED_PAIR_BYTES_MAX:
             total += PAGE_BYTES // (_PAGE_PAYLOAD_BYTES // size)
         else:
             pages = -(-(len(value) + _OVERFLOW_OVERHEAD_BYTES) // PAGE_BYTES)
