@@ -267,6 +267,7 @@ class Leader:
         self._backlog_bytes = backlog_bytes
         self.proposals = Proposals(term, log_last, admission, may_batch, defer)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
+        self.background_index = Index(0)  # the entry of the latest background step
         self._is_staging = False
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self._has_lease = False
@@ -345,18 +346,26 @@ class Leader:
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
         ts = self._counter.peek(self._cluster_clock.now_us())
-        step = self._tip.background_step(
-            ts,
-            may_grow=self._admission.check(WriteCost(), only_deletes=False) is Verdict.FITS,
-            may_remove=self._cluster_clock.may_remove_data(),
-        )
+        may_remove = self._cluster_clock.may_remove_data()
+        self.proposals.close_entry()  # so that its disk space is claimed
+        may_grow = self._fits(WriteCost())
+        step = self._tip.background_step(ts, may_grow=may_grow, may_remove=may_remove)
+        if isinstance(step, Evaluated) and step.writes and not self._fits(_cost(step)):
+            step = self._tip.background_step(ts, may_grow=False, may_remove=may_remove)
+        if step is None:
+            return
         if isinstance(step, RemoveVersions):
             self.propose(step)
-        elif step is not None:
+        else:
             self._counter.issue(ts)
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
             transaction = Transaction(ts, self._ceiling_us, self._tip.seal(step, ts))
             self._tip.add(self.proposals.append(transaction), transaction)
+            self._admission.claim(self.last, _cost(step))
+        self.background_index = self.last
+
+    def _fits(self, cost: WriteCost) -> bool:
+        return self._admission.check(cost, only_deletes=False) is Verdict.FITS
 
     @property
     def has_lease(self) -> bool:

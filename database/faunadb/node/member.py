@@ -295,7 +295,7 @@ class Member:
             if self.leadership is not None:
                 self._steer_clock()
                 self.leadership.proposals.expire(self._clock.monotonic_s())
-                self.leadership.run_background_step()
+                self._run_background_step()
         if self._ticks % HASH_EVERY_TICKS == 0 and self.leadership is not None:
             self.leadership.propose(HashPoint())
 
@@ -530,6 +530,8 @@ class Member:
             self._check_lease()
             leadership.proposals.committed([(entry.index, entry.term) for entry in entries])
             leadership.read_index.applied(entries[-1].index)
+            if entries[0].index <= leadership.background_index <= entries[-1].index:
+                self.state.run_queue.defer(self._run_background_step)
         if self._pending_reads:
             self._resume_pending_reads()
         self._pace_apply()
@@ -620,6 +622,11 @@ class Member:
         successor = choose_successor(self.core, excluded)
         if successor is not None:
             self.transfer_leadership(successor)
+
+    def _run_background_step(self) -> None:
+        """Take a step. This happens periodically, and whenever the previous step has committed."""
+        if self.leadership is not None and not self.core.transferring_to:
+            self.leadership.run_background_step()
 
     def _report_rate_usage(self) -> None:
         if usage := self.tenants.rates.take_usage(self._clock.monotonic_s()):

@@ -39,8 +39,8 @@ from faunadb.store.usage import exceeded_quota
 
 # Time limits for one scan for expired history and one step of an index build. They block the event
 # loop, and each page may need a disk read.
-SWEEP_S_MAX = 0.005
-BUILD_STEP_S_MAX = 0.02
+BACKGROUND_STEP_S_MAX = 0.005
+SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
@@ -96,6 +96,7 @@ class LeaderTip:
         self._removals = RemovalPlanner(
             lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
         )
+        self._next_sweep_s = 0.0
         self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
         # The writes that count against a storage quota and are not in the store yet.
@@ -121,9 +122,18 @@ class LeaderTip:
                 return built
             if (eviction := self._evict_requests(ts)) is not None:
                 return eviction
-            return self._removals.next(self._view().tip, ts, self._is_late(SWEEP_S_MAX))
+            return self._remove_history(ts)
         except OverBudget:
             return None  # A large schema is being loaded. The next step continues that.
+
+    def _remove_history(self, ts: int) -> RemoveVersions | None:
+        """Plan the next slice of the sweep. It pauses between slices unless it is behind."""
+        if self._clock.monotonic_s() < self._next_sweep_s:
+            return None
+        command = self._removals.next(self._view().tip, ts, self._is_late(BACKGROUND_STEP_S_MAX))
+        if not self._removals.is_behind:
+            self._next_sweep_s = self._clock.monotonic_s() + SWEEP_STEP_PAUSE_S
+        return command
 
     def _evict_requests(self, ts: int) -> Evaluated | None:
         """Return an empty transaction if expired idempotency records are waiting for one.
@@ -141,7 +151,7 @@ class LeaderTip:
         tip = self._view().tip
         try:
             root = self._root(tip, self._metered(tip), ts)
-            view = root.catalog.advance_index_build(self._is_late(BUILD_STEP_S_MAX))
+            view = root.catalog.advance_index_build(self._is_late(BACKGROUND_STEP_S_MAX))
             if view is not None:
                 return Evaluated(EMPTY_RESPONSE, view.effects(self._overlay.last, self._term))
         except INTERNAL_ERRORS as error:

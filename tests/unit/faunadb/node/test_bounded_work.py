@@ -18,6 +18,7 @@ from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node import member as member_module
 from faunadb.node.applied_state import BACKLOG_ENTRIES_MAX
+from faunadb.node.member import TICK_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
 from faunadb.node.query.request import Outcome
@@ -231,11 +232,14 @@ def test_index_build_passes_dead_documents_in_bounded_steps(queue: Host) -> None
     run(queue, "Set.sequence(0, 200).forEach(n => Job.create({id: 100000 + n, m: n}))")
     run(queue, 'Job.definition.update({indexes: {byM: {values: [{field: "m"}]}}})')
     queue.state.flush()
+    store(queue).key_s = 1e-9
 
     for _ in range(SECONDS):
+        queue.cluster.now_s += TICK_S
         before = store(queue).visited
-        queue.cluster.tick()
+        queue.member.tick()
         assert store(queue).visited - before <= STEP_VISITED_MAX + 200
+        assert max(batches(queue)) <= (STEP_VISITED_MAX + 200) * 1e-9
 
     assert 200 == run(queue, "Job.byM().count()")
 
