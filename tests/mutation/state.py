@@ -115,6 +115,37 @@ MUTATIONS = (
         fails_with="Failed",
     ),
     Mutation(
+        name="unique constraint misses the query's own writes",
+        file="store/buffer.py",
+        old="if head in self._heads or self.reader",
+        new="if self.reader",
+        test=f"{STORE}/test_unique.py::test_constraint_sees_writes_of_same_query",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="free unique tuple is not in the read set",
+        file="store/buffer.py",
+        old="        self._spans.append(_Span(head, end))\n",
+        new="",
+        test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict",
+    ),
+    Mutation(
+        name="generated ID is not in the read set",
+        file="store/buffer.py",
+        old="        self._points.add(prefix)  # Another transaction may create it.\n",
+        new="",
+        test=f"{STORE}/test_transaction.py"
+        "::test_generated_ids_skip_stored_and_buffered_documents_and_join_the_read_set",
+    ),
+    Mutation(
+        name="index build does not claim its disk space",
+        file="node/leader.py",
+        old="            self._admission.claim(self.last, _cost(step))\n",
+        new="",
+        test="tests/unit/faunadb/node/test_background_work.py"
+        "::test_index_build_claims_disk_space_for_each_step",
+    ),
+    Mutation(
         name="scrub does not compare the state hash",
         file="state_machine.py",
         old="if end is None and found != self._record.state_hash:",
