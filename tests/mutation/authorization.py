@@ -10,7 +10,10 @@ RANDOM = (
 AUDIT = "tests/unit/faunadb/node/test_audit.py"
 CALLERS = "tests/unit/faunadb/node/query/test_caller_cache.py"
 
-SCANS = "tests/unit/faunadb/fql/test_scans.py::test_scans_match_plain_evaluation"
+SCANS = (
+    "tests/unit/faunadb/fql/test_scans.py"
+    "::test_scanned_document_is_read_again_when_privileges_time_or_data_change"
+)
 
 MUTATIONS = (
     Mutation(

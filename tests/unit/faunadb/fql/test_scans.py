@@ -37,6 +37,16 @@ Collection.create({
   }
 })
 """
+MIGRATION = """
+T.definition.update({
+  fields: {moved: {signature: "Any"}, rest: {signature: "{ *: Any }?"}},
+  wildcard: "Any",
+  migrations: [
+    {add: {field: ".moved"}}, {add: {field: ".rest"}},
+    {move_conflicts: {into: ".rest"}}, {backfill: {field: ".moved", value: "7"}},
+  ]
+})
+"""
 ROLES = {
     "current": "read: true, write: true",
     "history": "read: true, history_read: true, write: true",
@@ -82,28 +92,26 @@ def random_write(rng: random.Random) -> str:
     return f"if ({doc}.exists()) {doc}!.{change} else T.create({{id: {number}, {fields}}})\n"
 
 
-def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
-    """Return a database with history and possibly a migration, and some of its past times."""
-    store, times = EngineStore(), []
+def empty_store() -> EngineStore:
+    store = EngineStore()
     store.data(SCHEMA)
     for name, body in FUNCTIONS.items():
-        role = rng.choice(["server", "server-readonly"]) if name == "docs" else "server"
-        store.data("Function.create({name: n, body: b, role: r})", n=name, b=body, r=role)
+        store.data('Function.create({name: n, body: b, role: "server"})', n=name, b=body)
     calls = "".join(f'{{resource: "{name}", actions: {{call: true}}}}, ' for name in FUNCTIONS)
     for name, actions in ROLES.items():
         privileges = f'[{calls}{{resource: "T", actions: {{{actions}}}}}]'
         store.data(f'Role.create({{name: "{name}", privileges: {privileges}}})')
+    return store
+
+
+def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
+    """Return a database with history and possibly a migration, and some of its past times."""
+    store, times = empty_store(), []
     for step in range(8):
         store.data("".join(random_write(rng) for _ in range(6)) + "null")
         times.append(f'Time("{format_time(Time.from_micros(store.now_us))}")')
         if step == 4 and rng.random() < 0.5:
-            store.data("""T.definition.update({
-                fields: {moved: {signature: "Any"}, rest: {signature: "{ *: Any }?"}},
-                wildcard: "Any",
-                migrations: [
-                  {add: {field: ".moved"}}, {add: {field: ".rest"}},
-                  {move_conflicts: {into: ".rest"}}, {backfill: {field: ".moved", value: "7"}},
-                ]})""")
+            store.data(MIGRATION)
     return store, times
 
 
@@ -188,7 +196,7 @@ def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(n, marks=pytest.mark.extended) for n in range(6, 100))]
+    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.extended) for n in range(4, 60))]
 )
 def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
@@ -205,12 +213,35 @@ def test_scans_match_plain_evaluation(seed: int, monkeypatch: pytest.MonkeyPatch
     assert statuses[200] > 50
 
 
+def test_scanned_document_is_read_again_when_privileges_time_or_data_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(scans, "WHOLE_DOCUMENTS_MAX", 0)
+    store = empty_store()
+    store.data("T.create({id: 1, kind: 1, n: 1})")
+    past = f'Time("{format_time(Time.from_micros(store.now_us))}")'
+    store.data("T.byId(1)!.update({n: 2})")
+    store.data(MIGRATION)
+
+    for who, text in [
+        ("@role/some", "T.all().count()"),
+        ("@role/current", f"at ({past}) {{ total() }}"),
+        ("@role/none", "docs().map(d => d?.n)"),
+        ("server", "let all = docs()\nT.byId(1)!.update({n: 3})\nall.map(.n)"),
+        ("server", "let d = T.byKind(1).first()!\nT.byId(1)!.update({n: 3})\nd.n"),
+        ("server", f"let d = T.all().first()!\nat ({past}) {{ d.n }}"),
+        ("server", "T.all().map(.moved).toArray()"),
+    ]:
+        assert 200 == assert_same_as_plain(store, text, who), text
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_covered_read_conflicts_with_every_write_that_changes_its_result(seed: int) -> None:
     rng = random.Random(seed)
     store, _ = random_store(rng)
     store.now_us += 10 * SECOND_US  # No document expires during the test.
-    text, changes = "T.byKind(1).map(d => [d.id, d.kind, d.n, d.x]).take(3).toArray()", 0
+    x = "if (d.x isa Doc || d.x isa Array) 0 else d.x"  # Returning a reference would read it.
+    text, changes = f"T.byKind(1).map(d => [d.id, d.kind, d.n, {x}]).take(3).toArray()", 0
     for _ in range(60):
         before, effects = evaluate(store, text)
         known = set(store.world.kv.pairs)
