@@ -33,7 +33,7 @@ from support.fql.engine_store import EngineStore  # noqa: E402
 from support.store import StoreHarness  # noqa: E402
 
 DOCUMENTS_COUNT = 200
-QUERIES_PER_SLICE = 40
+QUERIES_PER_SLICE = 10
 SCHEMA = (
     'Collection.create({name: "User"})',
     """Collection.create({name: "Item", indexes: {
@@ -150,7 +150,7 @@ def main() -> None:
     parser.add_argument("--tree", type=Path, help="measure this checkout instead")
     parser.add_argument("--shape", choices=SHAPES, action="append")
     parser.add_argument("--caller", choices=("root", *SECRETS), action="append")
-    parser.add_argument("--slices", type=int, default=20, help="number of slices to measure")
+    parser.add_argument("--slices", type=int, default=60, help="number of slices to measure")
     parser.add_argument("--calls", action="store_true", help="print the calls for each query")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
