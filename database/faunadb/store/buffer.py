@@ -87,6 +87,7 @@ class Buffer:
         # The beginnings of all keys that `own` has had, built by the first `lacks_terms`.
         self._heads: set[bytes] | None = None
         self._unused: Range = b"", b""  # Prefixes that are known to have no stored version.
+        self._last_found: Version | None = None
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.is_audited = False  # True if a definition or key has been written.
@@ -109,7 +110,10 @@ class Buffer:
         if own is not None:
             return Version(prefix, None, own.raw)
         self._points.add(prefix)
-        return mvcc.newest(self.reader, prefix, self.ts)
+        found = self._last_found  # An update reads its document, and then the version to replace.
+        if found is None or found.prefix != prefix:
+            found = self._last_found = mvcc.newest(self.reader, prefix, self.ts)
+        return found
 
     def is_unused(self, prefix: bytes, end: bytes) -> bool:
         """Return True if `prefix` has no version, stored or buffered.

@@ -81,10 +81,14 @@ def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
             return value.copy()
         return {
             key: without_nulls(item, in_arrays=in_arrays)
+            if type(item) in NULL_OR_CONTAINER_TYPES
+            else item
             for key, item in value.items()
             if item is not None
         }
     if type(value) is list:
+        if NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value)):
+            return value
         return [
             without_nulls(item, in_arrays=in_arrays)
             for item in value

@@ -128,7 +128,7 @@ def type_query(
 
     Raises `OverBudget` if `budget` does not allow parsing a signature from the schema.
     """
-    tree = parse_query(request.text, placeholders=len(request.values))
+    tree = _parsed_query(schema.scope, request.text, len(request.values))
     checker = _TypeChecker(schema, request.values, budget or Budget())
     try:
         found = checker.infer(
@@ -143,6 +143,12 @@ def type_query(
         call = Hint("Call the function.", (span[1], span[1]), "()")
         checker.warnings.append(Diagnostic("Function is not called.", span, hints=(call,)))
     return TypeCheckResult(unparse(found), tuple(checker.warnings))
+
+
+@memoized(lambda _, text, __: code_bytes(text))
+def _parsed_query(database: int, text: str, placeholders: int) -> Block:
+    """Parse a query, with caching. Its type cannot be cached, because it depends on the values."""
+    return parse_query(text, placeholders=placeholders)
 
 
 def _stored_type(text: str, budget: Budget) -> Type:
