@@ -127,7 +127,7 @@ MUTATIONS = (
         file="store/buffer.py",
         old="        self._spans.append(_Span(head, end))\n",
         new="",
-        test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict",
+        test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict[False]",
     ),
     Mutation(
         name="generated ID is not in the read set",

@@ -103,7 +103,7 @@ MUTATIONS = (
         file="store/buffer.py",
         old="        span.last = None\n",
         new="",
-        test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict",
+        test=f"{STORE}/test_unique.py::test_concurrent_writes_of_same_tuple_conflict[True]",
     ),
     Mutation(
         name="schema change does not conflict with queries",

@@ -83,9 +83,13 @@ def test_expired_document_releases_its_tuple() -> None:
     harness.run(lambda view: view.put(EMAIL, 2, {"email": "a"}, None))
 
 
-def test_concurrent_writes_of_same_tuple_conflict() -> None:
+@pytest.mark.parametrize("was_used", [False, True])
+def test_concurrent_writes_of_same_tuple_conflict(*, was_used: bool) -> None:
     """The read set records that no other document had the tuple, which detects the phantom."""
     harness = StoreHarness()
+    if was_used:  # The deleted entry turns the lookup into a scan.
+        harness.run(lambda view: view.put(EMAIL, 1, {"email": "a"}, None))
+        harness.run(lambda view: view.delete(EMAIL, 1))
 
     def write_document(doc_id: int) -> tuple[QueryView, list[bytes]]:
         view = harness.view()
