@@ -137,6 +137,7 @@ class ServerThread:
         self.database = FakeDatabase()
         self.tls = tls
         self.port = 0
+        self.authenticator = Authenticator("secret")
         self.http_server: HttpServer
         self._limits, self._browsers = limits, browsers
         self._ready = threading.Event()
@@ -155,7 +156,7 @@ class ServerThread:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
         self.http_server = HttpServer(
-            self.database, Authenticator("secret"), self._limits, self._browsers
+            self.database, self.authenticator, self._limits, self._browsers
         )
         self.port = await self.http_server.start("127.0.0.1", 0, self.tls)
         async with asyncio.TaskGroup() as group:

@@ -26,6 +26,7 @@ from faunadb.node.admin.models import (
     InitRequest,
     MembershipRequest,
     OpenRequest,
+    RootSecretSet,
     TransferLeaderRequest,
 )
 
@@ -85,6 +86,7 @@ class AdminServer:
         app.router.add_post("/cluster/transfer", self._transfer)
         app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
         app.router.add_post("/cluster/drain", self._drain)
+        app.router.add_post("/root-secrets", self._root_secrets)
         app.router.add_get("/compaction", self._compaction, allow_head=False)
         app.router.add_post("/compaction", self._compaction)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
@@ -204,6 +206,13 @@ class AdminServer:
     async def _drain(self, request: web.Request) -> web.Response:
         self._administration.drain()
         self._auditor(request)("member.drain")
+        return _json_response({})
+
+    async def _root_secrets(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
+        body = await _read_body(request, RootSecretSet)
+        await self._administration.set_root_secrets(body)
+        audit("root_secret.set", generation=body.generation)
         return _json_response({})
 
     async def _compaction(self, request: web.Request) -> web.Response:

@@ -26,6 +26,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    RootSecretSet,
     TransferLeaderRequest,
 )
 from faunadb.node.query.request import Caller, Cancel, Query, Reply
@@ -128,6 +129,10 @@ class Administration(Protocol):
     async def transfer(self, request: TransferLeaderRequest) -> MemberName: ...
 
     async def confirm_clock(self) -> ClockReport: ...
+
+    async def set_root_secrets(self, request: RootSecretSet) -> None:
+        """Accept these root secrets from now on, unless a later generation has been loaded."""
+        ...
 
     def drain(self) -> None:
         """Begin to move this member's clients to other members, before it is removed."""

@@ -7,6 +7,7 @@ request's secret. Fauna endpoints that are not implemented return 400 `disabled_
 
 from collections.abc import Callable
 from copy import copy
+from functools import partial
 from math import ceil
 from time import monotonic
 from urllib.parse import parse_qs
@@ -34,6 +35,7 @@ from faunadb.api.schema import (
 )
 from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest
+from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
@@ -90,6 +92,8 @@ class Routes:
         self._timeout_ms_max = round(query_s * 1000)
         self._database = database
         self._browsers = browsers or BrowserPolicy()
+        self.authenticator = authenticator
+        authenticator.on_change.append(streams.wake_all)
         self.gate = Gate(database, authenticator, keys)
         self.streams = streams
         self._handlers = {
@@ -119,6 +123,13 @@ class Routes:
             self._route(path, query_string, request, send)
 
         self.gate.authenticate(request.headers.get("authorization"), on_result)
+
+    def is_revoked(self, request: Request) -> bool:
+        """Return whether `request` was accepted with a root secret that is no longer valid."""
+        caller = request.caller
+        return isinstance(caller, Caller) and self.authenticator.is_revoked(
+            caller, request.headers.get("authorization")
+        )
 
     def tenant(self, caller: Caller) -> TenantPath:
         """Return the tenant that an authenticated caller's resources are charged to."""
@@ -152,6 +163,8 @@ class Routes:
         if isinstance(request.caller, FaunaError):
             # Raising the stored error would tie the request and its body into a reference cycle.
             raise copy(request.caller)
+        if self.is_revoked(request):  # the body may have arrived long after the headers
+            raise unauthorized()
         return request.caller
 
     def _schema(self, request: Request, path: str, query_string: str, respond: Respond) -> None:
@@ -204,7 +217,10 @@ class Routes:
         except FaunaError as error:
             respond(self.streams.rejection(error))
             return
-        self.streams.start(query, respond)
+        is_revoked = partial(
+            self.authenticator.is_revoked, caller, request.headers.get("authorization")
+        )
+        self.streams.start(query, respond, is_revoked)
 
     def _query(self, request: Request, respond: Respond) -> None:
         headers = request.headers

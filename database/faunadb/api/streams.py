@@ -48,6 +48,7 @@ PAGE_CACHE_MAX = 64  # pages cached until the next transaction is applied
 PAGE_CACHE_BYTES_MAX = 4 * 1024 * 1024
 TOKEN_CHARS_PER_STREAM = 4096  # a stream keeps its token, so a long one counts as several streams
 READ_MS = 60_000
+_PERMISSION_LOSS = ("permission_loss", "Stream authentication is no longer valid.")
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
     b'"rate_limits_hit":[]}'
@@ -118,9 +119,15 @@ class Streams:
         return len(self._open)
 
     def start(
-        self, query: Query, respond: "Callable[[Response | StreamingResponse], None]"
+        self,
+        query: Query,
+        respond: "Callable[[Response | StreamingResponse], None]",
+        is_revoked: Callable[[], bool],
     ) -> None:
-        """Open the event source of `query`, and respond with a stream or an error."""
+        """Open the event source of `query`, and respond with a stream or an error.
+
+        The stream ends when `is_revoked` returns true, which `wake_all` makes it check.
+        """
         assert query.feed is not None
         share = (
             self.database.tenant(query.caller),
@@ -142,7 +149,8 @@ class Streams:
             if not isinstance(outcome, QueryResponse) or outcome.http_status != HTTPStatus.OK:
                 respond(feed_response(outcome))
                 return
-            stream = Stream(self, query, msgspec.msgpack.decode(outcome.data, type=OpenedStream))
+            opened = msgspec.msgpack.decode(outcome.data, type=OpenedStream)
+            stream = Stream(self, query, opened, is_revoked)
             self._open[stream] = share
             self._shares.take(*share)
             self.database.watch(stream.key_range, stream)
@@ -166,6 +174,11 @@ class Streams:
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._run)
+
+    def wake_all(self) -> None:
+        """Schedule every stream, so that those with a revoked root secret end."""
+        for stream in self._open:
+            self.ready(stream)
 
     def remove(self, stream: "Stream") -> None:
         if (share := self._open.pop(stream, None)) is not None:
@@ -223,8 +236,11 @@ class Streams:
 class Stream:
     """One event stream. Implements `StreamProducer` and `node.query.subscriptions.Subscriber`."""
 
-    def __init__(self, streams: Streams, query: Query, opened: OpenedStream) -> None:
+    def __init__(
+        self, streams: Streams, query: Query, opened: OpenedStream, is_revoked: Callable[[], bool]
+    ) -> None:
         assert query.feed is not None
+        self._is_revoked = is_revoked
         self._streams, self._query, self._feed_request = streams, query, query.feed
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
@@ -285,6 +301,9 @@ class Stream:
         sink = self._sink
         if self._ended or sink is None:
             return
+        if self._is_revoked():
+            self._fail(*_PERMISSION_LOSS)
+            return
         if len(self._changes) > self.changes_max:
             self._fail("stream_overflow", "Too many events to process.")
             return
@@ -328,7 +347,7 @@ class Stream:
             case FaunaError():
                 self._fail(outcome.code, str(outcome))
             case _:
-                self._fail("permission_loss", "Stream authentication is no longer valid.")
+                self._fail(*_PERMISSION_LOSS)
 
     def _send(self, page: _Page) -> None:
         events = [bytes(event) for event in page.events]

@@ -24,7 +24,13 @@ import msgspec
 
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, iter_copy_pairs
-from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
+from faunadb.disk.identity import (
+    CURSOR_KEY_BYTES,
+    ID_BYTES,
+    RESTORING,
+    read_identity,
+    write_identity,
+)
 from faunadb.disk.marker_files import (
     decode_marker,
     encode_marker,
@@ -174,6 +180,7 @@ class Restorer:
             nonce=self._random_bytes(ID_BYTES),
             incarnation=self._options.incarnation,
             incarnation_salt=self._random_bytes(ID_BYTES),
+            cursor_key=self._random_bytes(CURSOR_KEY_BYTES),
         )
         metadata, snapshot = self._make_snapshot(identity, manifest, base, replay)
         state_hash = self._compute_state_hash(snapshot)

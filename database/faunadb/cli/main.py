@@ -155,7 +155,7 @@ def dev(
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
     settings = dev_settings(data_dir, listen, secret, jwks_allowed)
-    run_program(lambda: uvloop.run(run_dev(settings, cors_origins, hosts)))
+    run_program(lambda: uvloop.run(run_dev(settings, secret, cors_origins, hosts)))
 
 
 @commands.command()
@@ -204,7 +204,7 @@ def dev(
     required=True,
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="File that contains the root secret, of at least 16 characters. It must be the same "
-    "on all members.",
+    "on all members. It is reloaded every second. During a rotation, put one secret on each line.",
 )
 @CORS_ORIGIN_OPTION
 @click.option(

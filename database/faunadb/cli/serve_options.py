@@ -5,7 +5,6 @@ import uuid
 from dataclasses import fields
 from typing import Any
 
-from faunadb.api.auth.header import ROOT_KEY_FORMAT, is_valid_root_secret, root_secret_weakness
 from faunadb.raft.entries import MemberId
 from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.settings import MemberSettings, RecoverSingle, Tuning
@@ -18,18 +17,13 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         cluster_id = uuid.UUID(options["cluster_id"]).bytes
     except ValueError:
         fail(USAGE, "usage", f"--cluster-id {options['cluster_id']!r} is not 32 hex digits")
-    secret = options["root_secret_file"].read_text().strip()
-    if not is_valid_root_secret(secret):
-        fail(USAGE, "usage", f"{options['root_secret_file']}: {ROOT_KEY_FORMAT}")
-    if weakness := root_secret_weakness(secret):
-        fail(USAGE, "usage", f"{options['root_secret_file']}: {weakness}")
     return MemberSettings(
         data_dir=options["data_dir"],
         cluster_id=cluster_id,
         incarnation=options["incarnation"],
         member_id=MemberId(options["member_id"]),
         name=options["name"],
-        root_secret=secret,
+        root_secret_file=options["root_secret_file"],
         client_listen=options["api_listen"],
         admin_listen=options["admin_listen"],
         peer_listen=options["peer_listen"],

@@ -26,6 +26,7 @@ NAME = "IDENTITY"
 RESTORING = "RESTORING"
 MAGIC = b"FaunaIDN"
 ID_BYTES = 16
+CURSOR_KEY_BYTES = 32
 
 
 class _IdentityFile(msgspec.Struct, frozen=True):
@@ -56,6 +57,7 @@ def create_identity(
     incarnation_salt: bytes,
     created_us: int,
     random_bytes: Callable[[int], bytes],
+    cursor_key: bytes = b"",
 ) -> Identity:
     """Give an empty directory an identity with a new nonce. It is durable on return."""
     assert read_identity(files) is None, "the directory already has an identity"
@@ -65,6 +67,7 @@ def create_identity(
         nonce=random_bytes(ID_BYTES),
         incarnation=incarnation,
         incarnation_salt=incarnation_salt,
+        cursor_key=cursor_key,
     )
     write_identity(files, identity, created_us)
     return identity

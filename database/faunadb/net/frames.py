@@ -101,7 +101,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     """The handshake message: the sender's identity and the member that it wants to reach.
 
     `to` is 0 in a WELCOME frame. `incarnation_salt` is empty if the sender has not joined a cluster
-    yet.
+    yet. `cursor_key` is for a receiver that is joining, so a WELCOME frame does not carry it.
     """
 
     wire_version: int
@@ -115,6 +115,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     version: str
     to: MemberId = MemberId(0)
     purpose: ConnectionPurpose = ConnectionPurpose.MESSAGES
+    cursor_key: bytes = b""
 
 
 def make_hello(
@@ -137,6 +138,7 @@ def make_hello(
         version=version,
         to=MemberId(to),
         purpose=purpose,
+        cursor_key=identity.cursor_key if to else b"",
     )
 
 

@@ -1,9 +1,9 @@
 """The peer listener of a member with an empty data directory that is waiting to be added.
 
 Such a member knows its cluster ID and incarnation number from the command line, but not the
-incarnation salt. It takes the salt from the first authenticated hello that comes from the same
-cluster and is addressed to its member ID. It then closes the connection, and the peer reconnects
-once the member has started.
+incarnation salt or the cursor key. It takes both from the first authenticated hello that comes from
+the same cluster and is addressed to its member ID. It then closes the connection, and the peer
+reconnects once the member has started.
 
 Note: a member must make its IDENTITY file durable before it reveals its nonce, so this listener
 never replies.
@@ -34,6 +34,7 @@ class JoinListener:
     ) -> None:
         self._cluster_id, self._incarnation, self._member = cluster_id, incarnation, member
         self.salt = b""  # empty until a valid hello arrives
+        self.cursor_key = b""  # from the same hello
         self._channels: set[Channel] = set()
         self._listener = Listener(
             lambda _: Channel(self),
@@ -64,7 +65,7 @@ class JoinListener:
             raise Malformed("expected HELLO as the first frame")
         hello = decode_hello(frame.body)
         if self._is_valid_hello(hello, channel) and not self.salt:
-            self.salt = hello.incarnation_salt
+            self.salt, self.cursor_key = hello.incarnation_salt, hello.cursor_key
         channel.close()
 
     def on_close(self, channel: Channel) -> None:

@@ -15,12 +15,14 @@ from faunadb.node.admin.models import (
     CertificatesReport,
     ClusterReport,
     CompactionReport,
+    RootSecretSet,
 )
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
 from faunadb.server.log_stream import open_log_stream
 from faunadb.server.metrics import render_metrics
+from faunadb.server.root_secrets import RootSecrets
 
 
 class AdminService(MemberAdmin):
@@ -34,11 +36,12 @@ class AdminService(MemberAdmin):
         drainer: Drainer,
         *,
         credentials: Credentials,
+        root_secrets: RootSecrets,
     ) -> None:
         super().__init__(startup, context)
         self._credentials = credentials
         self._context, self._http_state = context, http_state
-        self._drainer = drainer
+        self._drainer, self._root_secrets = drainer, root_secrets
 
     async def cluster(self) -> ClusterReport:
         """Return this member's status, including the progress of a drain."""
@@ -48,7 +51,12 @@ class AdminService(MemberAdmin):
             await super().cluster(),
             certificates=CertificatesReport(loaded.certificate.fingerprint, trusted),
             drain=self._drainer.state,
+            root_secrets=self._root_secrets.report(),
         )
+
+    async def set_root_secrets(self, request: RootSecretSet) -> None:
+        """Accept these root secrets from now on. Raises `AdminError`."""
+        await self._root_secrets.replace(request)
 
     def drain(self) -> None:
         """Begin to move this member's clients to other members, before it is removed."""
@@ -56,6 +64,8 @@ class AdminService(MemberAdmin):
 
     def ready(self) -> str:
         """Return "" if this member should receive new clients, otherwise a short reason code."""
+        if self._root_secrets.is_outdated:
+            return "root_secret_outdated"
         is_draining = self._drainer.state in ("draining", "drained")
         return super().ready() or ("draining" if is_draining else "")
 
@@ -123,5 +133,5 @@ class AdminService(MemberAdmin):
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""
         return render_metrics(
-            self._context.running, self._http_state, self._context.disk(), self._credentials
+            self._context.running, self._http_state, self._context.disk(), self._credentials, self._root_secrets
         )

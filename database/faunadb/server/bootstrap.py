@@ -26,7 +26,7 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.files import DirectoryFiles
-from faunadb.disk.identity import create_identity, read_identity
+from faunadb.disk.identity import CURSOR_KEY_BYTES, create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
 from faunadb.disk.space import segment_bytes
@@ -135,12 +135,12 @@ class DirectoryOpener:
         marker.fdatasync()
         marker.close()
         self.files.fsync_directory("")
-        self._create_identity(self._random.bytes(16))
+        self._create_identity(self._random.bytes(16), self._random.bytes(CURSOR_KEY_BYTES))
         opened = self.open()
         assert opened is not None, "IDENTITY was just written"
         return opened
 
-    def join(self, incarnation_salt: bytes) -> None:
+    def join(self, incarnation_salt: bytes, cursor_key: bytes) -> None:
         """Initialize the empty directory as a member that a leader has added.
 
         This removes the marker of a bootstrap that crashed before writing IDENTITY. Otherwise the
@@ -149,15 +149,16 @@ class DirectoryOpener:
         if BOOTSTRAP_MARKER in self.files.list(""):
             self.files.remove(BOOTSTRAP_MARKER)
             self.files.fsync_directory("")
-        self._create_identity(incarnation_salt)
+        self._create_identity(incarnation_salt, cursor_key)
 
-    def _create_identity(self, incarnation_salt: bytes) -> None:
+    def _create_identity(self, incarnation_salt: bytes, cursor_key: bytes) -> None:
         create_identity(
             self.files,
             cluster_id=self._settings.cluster_id,
             member_id=self._settings.member_id,
             incarnation=self._settings.incarnation,
             incarnation_salt=incarnation_salt,
+            cursor_key=cursor_key,
             created_us=time.time_ns() // 1000,
             random_bytes=self._random.bytes,
         )

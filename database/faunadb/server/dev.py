@@ -60,17 +60,16 @@ def dev_settings(
         incarnation=1,
         member_id=MemberId(1),
         name="localhost" if not listen.host or ":" in listen.host else listen.host,
-        root_secret=secret,
         client_listen=listen,
         tuning=Tuning(jwks_allowed=jwks_allowed),
     )
 
 
-def exposure_warning(settings: MemberSettings) -> str:
+def exposure_warning(settings: MemberSettings, secret: str) -> str:
     """Return a warning if the default secret is used on a non-loopback address, otherwise ""."""
     host = settings.client_listen.host
     is_loopback = host in ("localhost", "::1") or host.startswith("127.")
-    if settings.root_secret != DEFAULT_SECRET or is_loopback:
+    if secret != DEFAULT_SECRET or is_loopback:
         return ""
     return (
         "WARNING: the default root secret is in use, so any client that can reach "
@@ -78,12 +77,14 @@ def exposure_warning(settings: MemberSettings) -> str:
     )
 
 
-async def run_dev(settings: MemberSettings, origins: Iterable[str], hosts: Iterable[str]) -> None:
+async def run_dev(
+    settings: MemberSettings, secret: str, origins: Iterable[str], hosts: Iterable[str]
+) -> None:
     """Serve until SIGTERM or SIGINT. `origins` and `hosts` extend the `BrowserPolicy`."""
     own_hosts = frozenset(map(str.lower, (settings.client_listen.host, *hosts)))
     browsers = BrowserPolicy(frozenset(origins), is_development=True, hosts=own_hosts)
     started_s = time.monotonic()
-    if warning := exposure_warning(settings):
+    if warning := exposure_warning(settings, secret):
         click.echo(warning, err=True)
     limits = Limits(
         connections_max=claim_descriptors().client, jwks_allowed=settings.tuning.jwks_allowed
@@ -95,7 +96,7 @@ async def run_dev(settings: MemberSettings, origins: Iterable[str], hosts: Itera
     )
     database = MemberDatabase("http", settings.client_listen.port)
     audit = Logger(settings.log_format, settings.name).audit
-    http_server = HttpServer(database, Authenticator(settings.root_secret), limits, browsers, audit)
+    http_server = HttpServer(database, Authenticator(secret), limits, browsers, audit)
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

@@ -23,6 +23,7 @@ from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import DiskReport
 from faunadb.raft.events import Role
+from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
 
 
@@ -99,6 +100,28 @@ class _Collector:
             yield from _member_metrics(self._running)
             yield from _storage_metrics(self._running)
             yield from _tenant_metrics(self._running)
+
+
+class _RootSecretCollector:
+    def __init__(self, root_secrets: RootSecrets) -> None:
+        self._secrets = root_secrets
+
+    def collect(self) -> Iterator[Metric]:
+        yield _gauge(
+            "root_secret_generation",
+            "Generation of the loaded root secrets. 0 if the file has none.",
+            self._secrets.generation,
+        )
+        yield _gauge(
+            "root_secrets_accepted",
+            "Root secrets that this member accepts. More than 1 during an overlap.",
+            self._secrets.accepted_count,
+        )
+        yield _gauge(
+            "root_secret_file_invalid",
+            "1 while the root secret file is unusable and the previous secrets remain in force.",
+            bool(self._secrets.file_error),
+        )
 
 
 def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
@@ -270,11 +293,13 @@ def render_metrics(
     http_state: ServerState,
     disk: DiskReport,
     credentials: Credentials,
+    root_secrets: RootSecrets,
 ) -> bytes:
     """Return all metrics in the Prometheus text format."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(running, http_state, disk))
     registry.register(_CertificateCollector(credentials))
+    registry.register(_RootSecretCollector(root_secrets))
     ProcessCollector(registry=registry)
     return generate_latest(registry)
 

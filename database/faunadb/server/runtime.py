@@ -10,7 +10,6 @@ event at a time.
 
 import asyncio
 import contextlib
-import hashlib
 import math
 import os
 import sys
@@ -82,7 +81,7 @@ class RunningMember:
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
         logger = self._logger = Logger(settings.log_format, settings.name, settings.log_level)
-        key, incarnation = cursor_key(settings), incarnation_bytes(identity)
+        key, incarnation = cursor_key(identity), incarnation_bytes(identity)
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
             key,
@@ -355,15 +354,15 @@ def _create_engine(
     )
 
 
-def cursor_key(settings: MemberSettings) -> bytes:
-    """Derive the key that protects cursors. It is the same on all members and unknown to clients.
+def cursor_key(identity: Identity) -> bytes:
+    """Return the key that protects cursors. Raises `Corrupt` if the directory has none.
 
-    A cursor allows offline guessing of the root secret, so scrypt makes each guess cost about 50 ms
-    and 16 MiB.
+    The key is independent of the root secret. Cursors therefore survive a rotation, and a leaked
+    root secret does not allow forging them afterwards.
     """
-    salt = b"fauna cursor" + settings.cluster_id
-    secret = settings.root_secret.encode()
-    return hashlib.scrypt(secret, salt=salt, n=2**14, r=8, p=1, dklen=KEY_BYTES)
+    if len(identity.cursor_key) != KEY_BYTES:
+        raise Corrupt("identity", "IDENTITY has no cursor key; restore the cluster from a backup")
+    return identity.cursor_key
 
 
 def incarnation_bytes(identity: Identity) -> bytes:

@@ -36,7 +36,7 @@ from faunadb.server.bootstrap import DirectoryOpener, describe
 from faunadb.server.context import MemberContext
 from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.drainer import Drainer
-from faunadb.server.exit_codes import IO_ERROR, fail
+from faunadb.server.exit_codes import IO_ERROR, USAGE, fail
 from faunadb.server.log import Logger, log_disk_changes, log_raft_changes, log_stalls
 from faunadb.server.memory import (
     configure_malloc,
@@ -45,6 +45,7 @@ from faunadb.server.memory import (
     unsent_bytes_max,
 )
 from faunadb.server.peer_inbox import PeerInbox
+from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_transport import IncomingSnapshots
@@ -67,6 +68,8 @@ class MemberServer:
         self._settings, self._credentials, self._version = settings, credentials, startup.version
         self._log = Logger(settings.log_format, settings.name, settings.log_level)
         self._context = MemberContext(DirectoryOpener(settings))
+        authenticator = Authenticator()
+        self._root_secrets = self._load_root_secrets(authenticator)
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
         clients_max, self._internal_connections_max = claim_descriptors()
@@ -83,7 +86,7 @@ class MemberServer:
         )
         self._http_server = HttpServer(
             self._database,
-            Authenticator(settings.root_secret),
+            authenticator,
             limits,
             BrowserPolicy(settings.cors_origins),
             self._log.audit,
@@ -91,7 +94,7 @@ class MemberServer:
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(
-            startup, self._context, http_state, self._drainer, credentials=credentials
+            startup, self._context, http_state, self._drainer, credentials=credentials, root_secrets=self._root_secrets
         )
         self._admin_server = AdminServer(
             self._admin_service,
@@ -100,6 +103,15 @@ class MemberServer:
             self._log.audit,
         )
         self._stopped = asyncio.Event()
+
+    def _load_root_secrets(self, authenticator: Authenticator) -> RootSecrets:
+        """Read the root secret file for the first time. Exit if it is unusable."""
+        path = self._settings.root_secret_file
+        assert path is not None
+        try:
+            return RootSecrets(path, self._context.opener.files, authenticator, self._log)
+        except InvalidRootSecrets as error:
+            fail(USAGE, "usage", f"{path}: {error}")
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT."""
@@ -124,6 +136,7 @@ class MemberServer:
                 group.create_task(work)
                 for work in (
                     self._reload_certificates(),
+                    self._root_secrets.run(),
                     self._http_server.run(),
                     trim_heap_periodically(),
                 )
@@ -172,7 +185,7 @@ class MemberServer:
             await asyncio.sleep(POLL_S)
         await listener.close()
         if self._context.bootstrapped is None and listener.salt:
-            self._context.opener.join(listener.salt)
+            self._context.opener.join(listener.salt, listener.cursor_key)
             return self._context.opener.open()
         return self._context.bootstrapped
 
@@ -199,6 +212,7 @@ class MemberServer:
             sink=IncomingSnapshots(receiver, self._context.transfer_executor, inbox.on_snapshot),
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
+        await self._root_secrets.start_recording()
         running = self._context.running = RunningMember(
             self._settings, self._context.opener, opened, network, self._context.send_snapshot
         )

@@ -58,15 +58,15 @@ class Tuning:
 
 @dataclass(frozen=True)
 class MemberSettings:
-    """The settings of one member. `faunadb dev` has no `tls_dir`, admin port or peer port."""
+    """The settings of one member. `faunadb dev` has no files, admin port or peer port."""
 
     data_dir: Path
     cluster_id: bytes
     incarnation: int
     member_id: MemberId
     name: str
-    root_secret: str
     client_listen: Address
+    root_secret_file: Path | None = None
     admin_listen: Address | None = None
     peer_listen: Address | None = None
     tls_dir: Path | None = None

@@ -17,7 +17,7 @@ import binascii
 import hashlib
 import hmac
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from http import HTTPStatus
 
@@ -41,29 +41,54 @@ _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
 
 
 class Authenticator:
-    """Converts Authorization headers to callers, with a cache."""
+    """Converts Authorization headers to callers, with a cache.
 
-    def __init__(self, root_secret: str) -> None:
-        assert root_secret, "the root secret must not be empty"
-        self._root = root_secret.encode()
-        # Caching is safe because these functions only parse. Claims are verified on every query.
+    Invariants: the root secrets change while the member runs, and a root `Caller` does not record
+    which one it presented. Anything that keeps a root caller beyond one iteration of the event loop
+    must check `is_revoked` or add a function to `on_change`.
+    """
+
+    def __init__(self, *root_secrets: str) -> None:
+        self.on_change: list[Callable[[], None]] = []  # called after the root secrets have changed
+        # Claims are only parsed here, and verified on every query. Root secrets are verified here.
         self.jwt = lru_cache(HEADERS_CACHED_MAX)(self._jwt)
         self.caller = lru_cache(HEADERS_CACHED_MAX)(self._caller)
+        self.set_root_secrets(root_secrets)
+
+    def set_root_secrets(self, secrets: Sequence[str]) -> None:
+        """Accept exactly these root secrets from now on."""
+        assert all(secrets), "a root secret must not be empty"
+        self._roots = tuple(secret.encode() for secret in secrets)
+        self.jwt.cache_clear()
+        self.caller.cache_clear()
+        for callback in self.on_change:
+            callback()
+
+    def is_revoked(self, caller: Caller, authorization: str | None) -> bool:
+        """Return whether `caller` came from a root secret that is no longer accepted."""
+        if caller.claim is not None:
+            return False
+        try:
+            return self.caller(authorization).claim is not None
+        except Unauthorized:
+            return True
+
+    def _is_root(self, key: str) -> bool:
+        return any(hmac.compare_digest(key.encode(), root) for root in self._roots)
 
     def _jwt(self, authorization: str | None) -> str | None:
         """Return the JWT in the header, or None if the header holds anything else."""
         secret = parse_secret(authorization)
         if secret is None or not secret.key.startswith("ey") or "." not in secret.key:
             return None
-        is_root = hmac.compare_digest(secret.key.encode(), self._root)
-        return None if is_root or secret.role is not None else secret.key
+        return None if self._is_root(secret.key) or secret.role is not None else secret.key
 
     def _caller(self, authorization: str | None) -> Caller:
         """Return the caller, whose claim is not verified yet. Raises `Unauthorized`."""
         secret = parse_secret(authorization)
         if secret is None:
             raise Unauthorized("Access token required")
-        if hmac.compare_digest(secret.key.encode(), self._root):
+        if self._is_root(secret.key):
             if secret.role == UNLIMITED_SCOPE:
                 return Caller(path=secret.database, ignores_limits=True)
             return Caller(role=secret.role or "admin", path=secret.database)

@@ -34,6 +34,8 @@ class ServerState:
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
+        self._in_flight: dict[int, Request] = {}  # by `id`
+        routes.authenticator.on_change.append(self._cancel_revoked)
         self.requests_in_flight = 0
         self.bodies_bytes = 0  # reserved by `Upload`
         self.tenant = lru_cache(TENANTS_CACHED_MAX)(routes.tenant)  # cleared by every sweep
@@ -56,10 +58,12 @@ class ServerState:
             respond(self.too_many)
             return
         self.requests_in_flight += 1
-        began_s, source = self.now_s(), request.source
+        began_s, source, key = self.now_s(), request.source, id(request)
+        self._in_flight[key] = request
 
         def done(response: Response | StreamingResponse) -> None:
             self.requests_in_flight -= 1
+            self._in_flight.pop(key, None)
             self.internal_errors_total += response.status == 500
             self.durations.add(self.now_s() - began_s)
             delay_s = self.failures.secret_delay_s(source) if response.status == 401 else 0.0
@@ -69,6 +73,12 @@ class ServerState:
                 respond(response)
 
         self._routes.handle(request, done)
+
+    def _cancel_revoked(self) -> None:
+        """Stop the running queries of a root secret that is no longer accepted."""
+        for request in list(self._in_flight.values()):
+            if request.cancel is not None and self._routes.is_revoked(request):
+                request.cancel()
 
     def wants_reconnect(self, connected_s: float) -> bool:
         """Return whether a client that connected at `connected_s` should use a new connection."""

@@ -110,6 +110,17 @@ class CertificatesReport(msgspec.Struct, frozen=True):
     trusted: tuple[str, ...]
 
 
+class RootSecretsReport(msgspec.Struct, frozen=True):
+    """The generation of the root secrets that a member has loaded.
+
+    `required` is the highest generation that it has ever loaded. While `generation` is lower, the
+    member accepts no root secret.
+    """
+
+    generation: int
+    required: int
+
+
 DrainState = Literal["serving", "draining", "drained"]
 
 
@@ -148,6 +159,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     certificates: CertificatesReport | None = None  # None if the member has no TLS
     clock: ClockReport | None = None  # None until the member knows the cluster time
     drain: DrainState | None = None  # None if the member has no shutdown delay
+    root_secrets: RootSecretsReport | None = None  # None if the file has no generation
 
 
 class CompactionReport(msgspec.Struct, frozen=True):
@@ -212,6 +224,20 @@ class OpenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class ConfirmClockRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A confirmation that the voters' wall clocks are right. It has no fields."""
+
+
+class RootSecret(msgspec.Struct, frozen=True):
+    """A root secret, and the Unix time in seconds from which it is rejected. None means never."""
+
+    secret: str
+    expires_at: float | None = None
+
+
+class RootSecretSet(msgspec.Struct, frozen=True):
+    """The root secrets to accept. A higher `generation` replaces a lower one, and 0 means none."""
+
+    generation: int
+    secrets: tuple[RootSecret, ...]
 
 
 class MemberSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -20,7 +20,10 @@ from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
 
 ATTEMPTS_DEFAULT = 5
 HOLD_WITHOUT_LEADER_S = 5.0
-CANCELLED = "The query was cancelled because its client disconnected. Nothing was applied."
+CANCELLED = (
+    "The query was cancelled because its client disconnected or its root secret was revoked. "
+    "Nothing was applied."
+)
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True):

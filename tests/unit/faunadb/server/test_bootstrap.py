@@ -25,7 +25,6 @@ def settings(tmp_path: Path) -> MemberSettings:
         incarnation=1,
         member_id=MemberId(4),
         name="orders-4",
-        root_secret="secret",
         client_listen=Address("127.0.0.1", 0),
         pod_uid="pod",
     )
@@ -97,7 +96,7 @@ def test_abandoned_bootstrap_is_not_resumed_after_joining(settings: MemberSettin
     """A member that started to bootstrap but then joined a cluster must not create its own."""
     opener = DirectoryOpener(settings)
     opener.files.open(BOOTSTRAP_MARKER, create=True).close()
-    opener.join(b"s" * 16)
+    opener.join(b"s" * 16, b"k" * 32)
     opener.files.close()
 
     restored = open_and_close(settings)

@@ -42,7 +42,7 @@ def test_default_secret_on_public_address_causes_a_warning(
     host: str, secret: str, *, is_warned: bool
 ) -> None:
     settings = dev_settings(Path("data"), Address(host, 8443), secret)
-    assert is_warned == ("--secret" in exposure_warning(settings))
+    assert is_warned == ("--secret" in exposure_warning(settings, secret))
 
 
 @pytest.mark.parametrize("secret", ["", "a:b", " x", "é", "a\nb"])

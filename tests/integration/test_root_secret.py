@@ -1,0 +1,67 @@
+"""Rotation of the root secret on real members, by editing their file."""
+
+import json
+
+import httpx
+import pytest
+
+from support.process.cluster import SECRET, TIMEOUT_S, MemberProcess, cluster, wait_until
+
+pytestmark = pytest.mark.process
+NEW = "rotated-root-secret-7Hq2xLm9"
+
+
+def post(member: MemberProcess, secret: str, path: str, body: object) -> httpx.Response:
+    headers = {"authorization": f"Bearer {secret}", "x-format": "simple"}
+    return httpx.post(member.address.endpoint + path, json=body, headers=headers, timeout=TIMEOUT_S)
+
+
+def accepts(member: MemberProcess, secret: str) -> bool:
+    return post(member, secret, "/query/1", {"query": "1"}).status_code != 401
+
+
+def test_rotation_needs_no_restart_and_cursors_survive_it() -> None:
+    with cluster(3) as members:
+        leader, (restarted, follower) = members.leader(), members.followers()
+        file = members.folder / "root-secret"
+
+        def rotate_to(*secrets: str) -> None:
+            (staged := file.with_suffix(".new")).write_text("\n".join(secrets))
+            staged.replace(file)
+            expected = [SECRET in secrets, NEW in secrets]
+            wait_until(
+                lambda: all(
+                    [accepts(m, SECRET), accepts(m, NEW)] == expected for m in members.members
+                ),
+                "all members to load the file",
+            )
+
+        def query(member: MemberProcess, secret: str, text: str) -> object:
+            response = post(member, secret, "/query/1", {"query": text})
+            assert 200 == response.status_code, response.text
+            return response.json()["data"]
+
+        query(leader, SECRET, 'Collection.create({ name: "Note" })')
+        cursor = query(leader, SECRET, "[1, 2, 3].toSet().paginate(2).after")
+        token = query(leader, SECRET, "Note.all().eventSource()")
+        headers = {"authorization": f"Bearer {SECRET}"}
+        url = f"{follower.address.endpoint}/stream/1"
+        with httpx.stream(
+            "POST", url, json={"token": token}, headers=headers, timeout=TIMEOUT_S
+        ) as stream:
+            events = map(json.loads, stream.iter_lines())
+            rotate_to(NEW, SECRET)
+            query(leader, NEW, "Note.create({ n: 1 })")
+            assert "add" == next(e["type"] for e in events if e["type"] != "status")
+            rotate_to(NEW)
+            assert "permission_loss" == list(events)[-1]["error"]["code"]
+
+        restarted.kill()
+        restarted.start()
+        members.wait_for_catch_up()
+
+        assert not accepts(restarted, SECRET)
+        for member in members.members:
+            assert [3] == query(member, NEW, f'Set.paginate("{cursor}").data')
+            page = post(member, NEW, "/feed/1", {"token": token}).json()
+            assert ["add"] == [event["type"] for event in page["events"]]
