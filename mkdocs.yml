@@ -59,6 +59,7 @@ nav:
           - how-to/networking.md
           - how-to/tune.md
           - how-to/tls.md
+          - how-to/rotate-root-secret.md
           - how-to/restrict-operator.md
           - how-to/kubectl-plugin.md
           - how-to/gitops.md

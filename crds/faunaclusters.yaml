@@ -548,6 +548,39 @@ spec:
                   default: cluster.local
                   maxLength: 100
                   pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                networkPolicy:
+                  description: >-
+                    The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits
+                    only members to the peer port, and admits members, backup Jobs, the log
+                    archiver, the operator and the peers below to the admin port.
+                  type: object
+                  default: {}
+                  properties:
+                    enabled:
+                      description: Create the NetworkPolicy. If false, the operator deletes it.
+                      type: boolean
+                      default: true
+                    monitoringPeers:
+                      description: >-
+                        The scrapers of `/metrics`, which is on the admin port. If not set, these
+                        are the pods in any namespace whose label `app.kubernetes.io/name` is
+                        `prometheus` or `prometheus-agent`. An empty list admits no scraper.
+                      type: array
+                      maxItems: 32
+                      items:
+                        description: >-
+                          A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                    extraPeers:
+                      description: Further sources that may connect to the admin port.
+                      type: array
+                      maxItems: 32
+                      items:
+                        description: >-
+                          A NetworkPolicyPeer, with `podSelector`, `namespaceSelector` or `ipBlock`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                 auth:
                   description: Authentication settings.
                   type: object
@@ -556,14 +589,10 @@ spec:
                     rootSecret:
                       description: >-
                         The Secret that holds the root secret, which grants admin access to the
-                        database. Members refuse to start with a root secret of fewer than 16
-                        characters. This field is immutable.
+                        database. It must have at least 16 characters. Changing the value, or
+                        this reference, rotates the root secret without restarting a member.
                       type: object
                       default: {}
-                      x-kubernetes-validations:
-                        - rule: self == oldSelf
-                          message: auth.rootSecret cannot be changed; create additional keys in
-                            the database instead
                       properties:
                         name:
                           description: >-
@@ -576,6 +605,15 @@ spec:
                           type: string
                           default: secret
                           minLength: 1
+                    rootSecretOverlap:
+                      description: >-
+                        How long a replaced root secret keeps working. Use `0s` if it has leaked.
+                        A shorter value also applies to an overlap in progress, but a longer one
+                        does not.
+                      type: string
+                      default: 1h
+                      maxLength: 16
+                      pattern: ^([0-9]{1,6}[hms])+$
                 tls:
                   description: >-
                     TLS for client connections. Traffic between members always uses mutual TLS.
@@ -1715,6 +1753,24 @@ spec:
                           description: The pods, Secrets and ConfigMaps that this phase waits for.
                           type: array
                           items: {type: string}
+                rootSecret:
+                  description: The progress of a rotation of the root secret.
+                  type: object
+                  properties:
+                    generation:
+                      description: >-
+                        The version of the set of valid root secrets. It rises when a secret is
+                        added or removed.
+                      type: integer
+                      format: int64
+                    loadedGeneration:
+                      description: The last generation that all running members had loaded.
+                      type: integer
+                      format: int64
+                    overlapEndsAt:
+                      description: When the last previous root secret stops working, if there is one.
+                      type: string
+                      format: date-time
                 volumeSize:
                   description: >-
                     The largest size that a member's PVC requests. After automatic growth, it

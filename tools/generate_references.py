@@ -188,7 +188,7 @@ def metrics() -> Iterator[str]:
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
         "faunadb_database_storage_bytes": ("database",),
     }
-    yield _metric_table(render_metrics(member, member, member, member), member_labels)
+    yield _metric_table(render_metrics(member, member, member, member, member), member_labels)
     operator = Metrics()
     labels = {each.name: getattr(each, "_labelnames", ()) for each in operator.collect()}
     yield "## Operator metrics"

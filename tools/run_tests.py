@@ -76,6 +76,7 @@ SELECTIONS = {
         "operator_killed",
         "replace",
         "rollout",
+        "root_secret",
         "scale",
         "upgrade",
         "volumes",

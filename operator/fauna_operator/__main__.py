@@ -22,6 +22,11 @@ from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.render.network_policy import (
+    OPERATOR_LOCATION,
+    OPERATOR_NAMESPACE,
+    network_policy_name,
+)
 from fauna_operator.render.restrictions import RESTRICTIONS
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
@@ -115,6 +120,7 @@ def run(
     DEFAULT_IMAGE.configure(member_image)
     RESTRICTIONS.images = (member_image, *allowed_image) if allowed_image else ()
     RESTRICTIONS.endpoints = allowed_endpoint
+    OPERATOR_LOCATION.namespace = os.environ.get("POD_NAMESPACE", "")
     run_program(run_operator(settings))
 
 
@@ -140,6 +146,9 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
                 DEFAULT_IMAGE.configure(image)  # as the running operator has resolved it
             desired, now = Desired.from_resource(resource), time.time()
             observed = await observe(kube, AdminClient(session), resource, desired, now=now)
+            policy = observed.inventory.objects.get(f"NetworkPolicy/{network_policy_name(desired)}")
+            annotations = policy["metadata"].get("annotations", {}) if policy else {}
+            OPERATOR_LOCATION.namespace = annotations.get(OPERATOR_NAMESPACE, "")
             return str(plan(desired, observed, now))
 
     try:

@@ -19,11 +19,11 @@ from fauna_plugin.member_client import (
     CLIENT_PORT,
     QueryClient,
     confirm_clocks,
-    root_secret,
     server_certificate,
     transfer_leadership,
 )
 from fauna_plugin.report import report
+from fauna_plugin.root_secret import root_secret, rotate_root_secret
 from fauna_plugin.stores import StoreOptions, store_options
 from fauna_plugin.waiting import wait_with_progress
 
@@ -361,7 +361,7 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
             client.close()
 
 
-for _command in (backups, report, *lifecycle.COMMANDS):
+for _command in (backups, report, rotate_root_secret, *lifecycle.COMMANDS):
     _kubectl_options(_command)
     commands.add_command(_command)
 

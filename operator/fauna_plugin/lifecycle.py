@@ -28,7 +28,7 @@ _no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exi
 @click.pass_obj
 def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
-    _unpaused(kubectl, name)
+    get_unpaused(kubectl, name)
     _set_spec(kubectl, name, {"hibernated": True})
     _follow(kubectl, name, output.is_hibernated, no_wait=no_wait)
 
@@ -39,7 +39,7 @@ def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 @click.pass_obj
 def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Start the members of the hibernated cluster NAME on their volumes."""
-    _unpaused(kubectl, name)
+    get_unpaused(kubectl, name)
     _set_spec(kubectl, name, {"hibernated": False})
     _follow(kubectl, name, output.is_ready, no_wait=no_wait)
 
@@ -54,7 +54,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     This also retries a rolling update that was rolled back. A cluster with one member is
     unavailable while it restarts.
     """
-    require_awake(_unpaused(kubectl, name))
+    require_awake(get_unpaused(kubectl, name))
     _set_spec(kubectl, name, {"restartedAt": _now()})
     _follow(kubectl, name, output.is_ready, no_wait=no_wait)
 
@@ -74,7 +74,7 @@ def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) ->
     The command waits until the rotation is complete, or until only the publish period remains, in
     which clients must load the new CA.
     """
-    require_awake(_unpaused(kubectl, name))
+    require_awake(get_unpaused(kubectl, name))
     request = _now()
     rotation = {"requestedAt": request, "immediate": immediate}
     _set_spec(kubectl, name, {"tls": {"caRotation": rotation}})
@@ -125,7 +125,7 @@ def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
     MEMBER is a name such as orders-2, or its ID. The ID is added to spec.replaceMembers. The new
     member joins first, so it needs a node. The old volume is quarantined.
     """
-    cluster, member_id = _unpaused(kubectl, name), _member_id(name, member)
+    cluster, member_id = get_unpaused(kubectl, name), _member_id(name, member)
     require_awake(cluster)
     listed = cluster["spec"].get("replaceMembers")
     if member_id not in (listed or ()):
@@ -149,7 +149,7 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
 
     Sets spec.storage.storageClassName. The old volumes are quarantined.
     """
-    require_awake(_unpaused(kubectl, name))
+    require_awake(get_unpaused(kubectl, name))
     try:
         kubectl.get("storageclass", storage_class)
     except NotFound:
@@ -171,7 +171,7 @@ def maintenance(kubectl: Kubectl, name: str, state: str) -> None:
     Sets spec.enablePDB to false for on, and to true for off. While it is on, a drain can make the
     cluster unavailable.
     """
-    _unpaused(kubectl, name)
+    get_unpaused(kubectl, name)
     _set_spec(kubectl, name, {"enablePDB": state == "off"})
     effect = "can make it unavailable" if state == "on" else "cannot take away its quorum"
     click.echo(f"{name}: maintenance is {state}, so a node drain {effect}")
@@ -243,7 +243,7 @@ def require_awake(cluster: Object) -> None:
         raise Refused(f"{name} is hibernated; first run kubectl fauna resume {name}")
 
 
-def _unpaused(kubectl: Kubectl, name: str) -> Object:
+def get_unpaused(kubectl: Kubectl, name: str) -> Object:
     """Return the cluster. Raises `Refused` if the operator would ignore a change to it."""
     cluster = kubectl.get(CLUSTER, name)
     if cluster["spec"].get("paused"):

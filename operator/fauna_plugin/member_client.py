@@ -19,17 +19,6 @@ CLIENT_PORT, ADMIN_PORT = 8443, 8444
 TIMEOUT_S = 60.0
 
 
-def root_secret(kubectl: Kubectl, cluster: Object) -> str:
-    """Return the cluster's root secret. Raises `Refused` if it cannot be read."""
-    reference = cluster["spec"].get("auth", {}).get("rootSecret", {})
-    name = reference.get("name") or f"{cluster['metadata']['name']}-root"
-    data = kubectl.get("secret", name).get("data") or {}
-    key = reference.get("key", "secret")
-    if key not in data:
-        raise Refused(f"Secret {name} has no key {key}")
-    return b64decode(data[key]).decode().strip()
-
-
 def server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})

@@ -12,6 +12,7 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "Degraded": "False",
     "QuorumAtRisk": "False",
     "TLSReady": "True",
+    "RootSecretReady": "True",
     "TopologySatisfied": "True",
     "VolumesReady": "True",
     "BackupHealthy": "True",

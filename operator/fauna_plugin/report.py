@@ -29,6 +29,7 @@ CHILD_KINDS = (
     "jobs",
     "deployments",
     "poddisruptionbudgets",
+    "networkpolicies",
 )
 OPERATOR_SELECTOR = "app.kubernetes.io/name=fauna-operator"
 OWN_CONTAINERS = ("faunadb", "operator")

@@ -13,7 +13,11 @@ API_OUTAGE_S_MAX = 60.0
 PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 
 
-def wait_with_progress(fetch: Callable[[], Object], is_done: Callable[[Object], bool]) -> Object:
+def wait_with_progress(
+    fetch: Callable[[], Object],
+    is_done: Callable[[Object], bool],
+    describe: Callable[[Object], str] = output.progress,
+) -> Object:
     """Poll a resource until `is_done`, printing its progress, and return its final version.
 
     API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
@@ -34,7 +38,7 @@ def wait_with_progress(fetch: Callable[[], Object], is_done: Callable[[Object], 
             last_success_s = time.monotonic()
             if is_done(resource):
                 return resource
-            line = output.progress(resource)
+            line = describe(resource)
         now = time.monotonic()
         if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
             click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)

@@ -76,7 +76,7 @@ def test_invalid_spec_is_rejected_on_create(
 INVALID_CHANGES = [
     ({"replaceMembers": [0]}, "spec.replaceMembers"),
     ({"restartedAt": "now"}, "spec.restartedAt"),
-    ({"auth": {"rootSecret": {"name": "other"}}}, "auth.rootSecret cannot be changed"),
+    ({"auth": {"rootSecretOverlap": "soon"}}, "spec.auth.rootSecretOverlap"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
 ]
 

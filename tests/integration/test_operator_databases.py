@@ -17,6 +17,7 @@ from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from fauna_operator.render import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
@@ -76,8 +77,9 @@ class Scenario:
         spec = {"storage": {"size": "1Gi"}, "tls": {"mode": "Disabled"}}
         cluster = self.put("FaunaCluster", "orders", spec=spec, status=status)
         labels = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
-        data = {"secret": b64encode(SECRET.encode()).decode()}
-        self.put("Secret", "orders-root", data=data)["metadata"]["labels"] = labels
+        stored = msgspec.json.encode(RootSecretSet(1, (RootSecret(SECRET),)))
+        data = {ENTRY: b64encode(stored).decode()}
+        self.put("Secret", "orders-member-auth", data=data)["metadata"]["labels"] = labels
         ready = {"podIP": member.address.host, "conditions": [{"type": "Ready", "status": "True"}]}
         pod = self.put("Pod", "orders-1", status=ready)
         pod["metadata"]["labels"] = {**labels, names.MEMBER_ID: "1", names.ROLE: "leader"}

@@ -1,6 +1,9 @@
-"""Rotation of the root secret on real members, by editing their file."""
+"""Rotation of the root secret on real members, with the commands of its guide."""
 
 import json
+import re
+import subprocess
+from pathlib import Path
 
 import httpx
 import pytest
@@ -8,6 +11,8 @@ import pytest
 from support.process.cluster import SECRET, TIMEOUT_S, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
+PAGE = (Path(__file__).parents[2] / "docs/how-to/rotate-root-secret.md").read_text()
+ACCEPT_BOTH, ACCEPT_NEW = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)[-1].splitlines()
 NEW = "rotated-root-secret-7Hq2xLm9"
 
 
@@ -23,11 +28,10 @@ def accepts(member: MemberProcess, secret: str) -> bool:
 def test_rotation_needs_no_restart_and_cursors_survive_it() -> None:
     with cluster(3) as members:
         leader, (restarted, follower) = members.leader(), members.followers()
-        file = members.folder / "root-secret"
+        (members.folder / "new-secret").write_text(NEW)
 
-        def rotate_to(*secrets: str) -> None:
-            (staged := file.with_suffix(".new")).write_text("\n".join(secrets))
-            staged.replace(file)
+        def rotate_to(command: str, *secrets: str) -> None:
+            subprocess.run(["sh", "-ec", command], cwd=members.folder, check=True)
             expected = [SECRET in secrets, NEW in secrets]
             wait_until(
                 lambda: all(
@@ -50,10 +54,10 @@ def test_rotation_needs_no_restart_and_cursors_survive_it() -> None:
             "POST", url, json={"token": token}, headers=headers, timeout=TIMEOUT_S
         ) as stream:
             events = map(json.loads, stream.iter_lines())
-            rotate_to(NEW, SECRET)
+            rotate_to(ACCEPT_BOTH, NEW, SECRET)
             query(leader, NEW, "Note.create({ n: 1 })")
             assert "add" == next(e["type"] for e in events if e["type"] != "status")
-            rotate_to(NEW)
+            rotate_to(ACCEPT_NEW, NEW)
             assert "permission_loss" == list(events)[-1]["error"]["code"]
 
         restarted.kill()

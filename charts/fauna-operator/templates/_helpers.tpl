@@ -88,12 +88,15 @@ true
   verbs: [get, list, create, patch]
 - apiGroups: [""]   # delete removes the Secret of a key that a FaunaDatabase no longer declares
   resources: [secrets]
-  verbs: [get, list, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, create, patch]
 - apiGroups: [policy]   # delete is for spec.enablePDB: false
   resources: [poddisruptionbudgets]
+  verbs: [get, list, create, patch, delete]
+- apiGroups: [networking.k8s.io]   # delete is for spec.networkPolicy.enabled: false
+  resources: [networkpolicies]
   verbs: [get, list, create, patch, delete]
 - apiGroups: [events.k8s.io]   # list: to report why a pod or Job does not start
   resources: [events]

@@ -206,6 +206,14 @@ def dev(
     help="File that contains the root secret, of at least 16 characters. It must be the same "
     "on all members. It is reloaded every second. During a rotation, put one secret on each line.",
 )
+@click.option(
+    "--root-secret-set-file",
+    envvar="FAUNADB_ROOT_SECRET_SET_FILE",
+    show_envvar=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="JSON file with root secrets and their expiry times, as the operator writes it. It is "
+    "used in place of --root-secret-file.",
+)
 @CORS_ORIGIN_OPTION
 @click.option(
     "--api-listen",

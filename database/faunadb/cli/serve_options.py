@@ -23,7 +23,7 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         incarnation=options["incarnation"],
         member_id=MemberId(options["member_id"]),
         name=options["name"],
-        root_secret_file=options["root_secret_file"],
+        root_secret_file=options["root_secret_set_file"] or options["root_secret_file"],
         client_listen=options["api_listen"],
         admin_listen=options["admin_listen"],
         peer_listen=options["peer_listen"],

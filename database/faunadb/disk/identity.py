@@ -73,6 +73,13 @@ def create_identity(
     return identity
 
 
+def add_cursor_key(files: Files, cursor_key: bytes) -> None:
+    """Store a cursor key in an IDENTITY file that has none. It is durable on return."""
+    stored = decode_marker(MAGIC, _IdentityFile, read_small_file(files, NAME))
+    identity = msgspec.structs.replace(stored.identity, cursor_key=cursor_key)
+    write_identity(files, identity, stored.created_us)
+
+
 def write_identity(files: Files, identity: Identity, created_us: int) -> None:
     """Write IDENTITY atomically. Also used to move a member to a later incarnation."""
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):

@@ -133,5 +133,9 @@ class AdminService(MemberAdmin):
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""
         return render_metrics(
-            self._context.running, self._http_state, self._context.disk(), self._credentials, self._root_secrets
+            self._context.running,
+            self._http_state,
+            self._context.disk(),
+            self._credentials,
+            self._root_secrets,
         )

@@ -90,6 +90,7 @@ async def run_dev(
         connections_max=claim_descriptors().client, jwks_allowed=settings.tuning.jwks_allowed
     )
     opener = DirectoryOpener(settings)
+    opener.root_secret = secret
     enable_crash_marker(opener.path)
     running = RunningMember(
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None

@@ -1,6 +1,6 @@
 """The root secrets that a member accepts, and their replacement while it runs.
 
-The file of `--root-secret-file` is read every second, and has one of two forms:
+The root secret file is read every second, and has one of two forms:
 
     lines   One secret on each line. All of them are accepted.
     JSON    A `RootSecretSet`, as the operator writes it. A secret may have an expiry time.
@@ -111,6 +111,7 @@ class RootSecrets:
         self._recorded = self._required = _read_generation(files)
         self._may_record, self._recording = False, asyncio.Lock()
         self._loaded = self._in_file = read_root_secrets(path)
+        self.initial = self._in_file.secrets[0].secret  # the first one in the file at startup
         self._accepted: tuple[str, ...] = ()
         self.file_error = ""
         self._load(self._in_file)

@@ -81,7 +81,8 @@ class RunningMember:
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
         logger = self._logger = Logger(settings.log_format, settings.name, settings.log_level)
-        key, incarnation = cursor_key(identity), incarnation_bytes(identity)
+        key, incarnation = identity.cursor_key, incarnation_bytes(identity)
+        assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
             key,
@@ -352,17 +353,6 @@ def _create_engine(
         programs_max=settings.tuning.query_cache_entries,
         programs_bytes_max=MEMO.bytes_max,
     )
-
-
-def cursor_key(identity: Identity) -> bytes:
-    """Return the key that protects cursors. Raises `Corrupt` if the directory has none.
-
-    The key is independent of the root secret. Cursors therefore survive a rotation, and a leaked
-    root secret does not allow forging them afterwards.
-    """
-    if len(identity.cursor_key) != KEY_BYTES:
-        raise Corrupt("identity", "IDENTITY has no cursor key; restore the cluster from a backup")
-    return identity.cursor_key
 
 
 def incarnation_bytes(identity: Identity) -> bytes:

@@ -70,6 +70,7 @@ class MemberServer:
         self._context = MemberContext(DirectoryOpener(settings))
         authenticator = Authenticator()
         self._root_secrets = self._load_root_secrets(authenticator)
+        self._context.opener.root_secret = self._root_secrets.initial
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
         clients_max, self._internal_connections_max = claim_descriptors()
@@ -94,7 +95,12 @@ class MemberServer:
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(
-            startup, self._context, http_state, self._drainer, credentials=credentials, root_secrets=self._root_secrets
+            startup,
+            self._context,
+            http_state,
+            self._drainer,
+            credentials=credentials,
+            root_secrets=self._root_secrets,
         )
         self._admin_server = AdminServer(
             self._admin_service,

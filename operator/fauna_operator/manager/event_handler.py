@@ -23,10 +23,10 @@ CUSTOM_KINDS = (
     "FaunaScheduledBackup",
     "FaunaDatabase",
 )
-WATCHED_CHILD_KINDS = ("Pod", "PersistentVolumeClaim", "Job")
+WATCHED_CHILD_KINDS = ("Pod", "PersistentVolumeClaim", "Job", "Secret")
 WATCHED_KINDS = (*CUSTOM_KINDS, *WATCHED_CHILD_KINDS)  # one watch per kind and namespace
 # The resync lists all of these, including the kinds that are not watched.
-CHILD_KINDS = (*WATCHED_CHILD_KINDS, "Service", "Secret", "ConfigMap", "PodDisruptionBudget")
+CHILD_KINDS = (*WATCHED_CHILD_KINDS, "Service", "ConfigMap", "PodDisruptionBudget", "NetworkPolicy")
 OWNER_LABELS = {  # label -> kind of the resource that the label's value names
     CLUSTER: "FaunaCluster",
     BACKUP: "FaunaBackup",

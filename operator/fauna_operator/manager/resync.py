@@ -2,7 +2,8 @@
 
 The resync uses the operator's own API client, not kopf's. A watch that fails silently therefore
 delays a reconcile by at most `RESYNC_INTERVAL_S`. The resync is also the only source of changes
-for the kinds that are not watched, such as Services, Secrets and Nodes.
+for the kinds that are not watched, such as Services and Nodes, and for a root Secret that lacks the
+cluster's label.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ from contextlib import contextmanager
 
 import msgspec
 
-from fauna_operator.clients.kube import Kube, Object
+from fauna_operator.clients.kube import Kube, Kubernetes, Object
 from fauna_operator.controllers.cluster.parse import is_ready
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, EventHandler
@@ -48,6 +49,9 @@ async def run_resync(
                     watchdog.record_activity(RELIST, time.monotonic())
                     handler.record_list(kind, namespace, items)
                     handler.resync(kind, items)
+                    if kind == "FaunaCluster":
+                        versions = await root_secret_versions(kube, items)
+                        handler.record_list("RootSecret", namespace, versions)
             for kind in CHILD_KINDS:
                 with _log_list_error(kind):
                     children = await kube.find_metadata(kind, namespace, CLUSTER)
@@ -56,6 +60,20 @@ async def run_resync(
             handler.record_list("Node", "", await _list_nodes(kube))
         _trim_heap()
         await asyncio.sleep(RESYNC_INTERVAL_S)
+
+
+async def root_secret_versions(kube: Kubernetes, clusters: list[Object]) -> list[Object]:
+    """Return a stand-in with the cluster's label for each root Secret that a spec names."""
+    found = []
+    for cluster in clusters:
+        namespace, name = cluster["metadata"]["namespace"], cluster["metadata"]["name"]
+        wanted = cluster["spec"].get("auth", {}).get("rootSecret", {}).get("name")
+        with _log_list_error("Secret"):
+            if wanted and (secret := await kube.get("Secret", namespace, wanted)):
+                metadata = {"namespace": namespace, "name": name, "labels": {CLUSTER: name}}
+                version = secret["metadata"]["resourceVersion"]
+                found.append({"metadata": {**metadata, "resourceVersion": version}})
+    return found
 
 
 async def _list_nodes(kube: Kube) -> list[Object]:

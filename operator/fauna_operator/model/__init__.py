@@ -23,6 +23,8 @@ from fauna_operator.model.actions import (
     RecordTemplate,
     ResizePvc,
     RotateCa,
+    SendRootSecrets,
+    StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
 )
@@ -81,7 +83,9 @@ __all__ = [
     "RestoreOrigin",
     "RestoreRequest",
     "RotateCa",
+    "SendRootSecrets",
     "Spec",
+    "StoreRootSecrets",
     "TemplateHistory",
     "TransferLeadership",
     "UpdateRestoreStatus",

@@ -15,6 +15,7 @@ import msgspec
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.observed import ConfigurationId, Manifest
 from fauna_operator.model.restores import RestoreRequest, RestoreStatus
+from fauna_operator.model.root_secrets import RootSecretSet
 
 
 class Notice(msgspec.Struct, frozen=True):
@@ -22,6 +23,7 @@ class Notice(msgspec.Struct, frozen=True):
 
     reason: str
     message: str
+    warning: bool = False
 
 
 class PersistIdentity(msgspec.Struct, frozen=True, tag=True):
@@ -137,9 +139,31 @@ class CreateRootSecret(msgspec.Struct, frozen=True, tag=True):
 
     name: str
     key: str
+    notice: Notice | None = None
 
     def __str__(self) -> str:
         return f"create root secret {self.name}"
+
+
+class StoreRootSecrets(msgspec.Struct, frozen=True, tag=True):
+    """Write the Secret `name` that members mount, if it is unchanged or does not exist yet."""
+
+    name: str
+    secrets: RootSecretSet
+    resource_version: str  # "" if the Secret does not exist
+
+    def __str__(self) -> str:
+        return f"store root secrets in {self.name}"
+
+
+class SendRootSecrets(msgspec.Struct, frozen=True, tag=True):
+    """Send the stored root secrets to members. Each ignores them if it has a later generation."""
+
+    member_ids: tuple[int, ...]
+    secrets: RootSecretSet
+
+    def __str__(self) -> str:
+        return f"send root secrets to members {list(self.member_ids)}"
 
 
 class IssueCertificate(msgspec.Struct, frozen=True, tag=True):
@@ -237,6 +261,8 @@ Action = (
     | CreateCa
     | RotateCa
     | CreateRootSecret
+    | StoreRootSecrets
+    | SendRootSecrets
     | IssueCertificate
     | InitializeCluster
     | EnableWrites

@@ -170,6 +170,21 @@ class Auth(msgspec.Struct, frozen=True, rename="camel"):
     """The root secret, which clients use before any other key exists."""
 
     root_secret: SecretKey = SecretKey()
+    root_secret_overlap: str = "1h"  # noqa: S105 - how long a replaced root secret keeps working
+
+
+def _prometheus_peers() -> tuple[dict[str, Any], ...]:
+    pods = {"key": "app.kubernetes.io/name", "operator": "In"}
+    selector = {"matchExpressions": [{**pods, "values": ["prometheus", "prometheus-agent"]}]}
+    return ({"namespaceSelector": {}, "podSelector": selector},)
+
+
+class NetworkPolicy(msgspec.Struct, frozen=True, rename="camel"):
+    """The NetworkPolicy for the members. Both lists of peers are admitted to the admin port."""
+
+    enabled: bool = True
+    monitoring_peers: tuple[dict[str, Any], ...] = msgspec.field(default_factory=_prometheus_peers)
+    extra_peers: tuple[dict[str, Any], ...] = ()
 
 
 class ServerSecret(msgspec.Struct, frozen=True, rename="camel"):
@@ -253,6 +268,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     server: Server = Server()
     services: dict[str, ServiceOptions] = {}  # by "client", "read" or "leader"
     cluster_domain: str = "cluster.local"
+    network_policy: NetworkPolicy = NetworkPolicy()
     auth: Auth = Auth()
     tls: Tls = Tls()
     self_healing: SelfHealing = SelfHealing()
@@ -348,6 +364,11 @@ class Desired(msgspec.Struct, frozen=True):
     def root_secret(self) -> str:
         """Return the name of the Secret that holds the root secret."""
         return self.spec.auth.root_secret.name or f"{self.name}-root"
+
+    @property
+    def member_auth_secret(self) -> str:
+        """Return the name of the operator's copy of the root secrets, which the members mount."""
+        return f"{self.name}-member-auth"
 
 
 def quorum(voters: int) -> int:

@@ -22,6 +22,7 @@ from fauna_operator.model.desired import Spec
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import Job, RestoreRequest
+from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
 Manifest = dict[str, Any]
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
@@ -167,6 +168,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
     drain: str | None = None  # "serving", "draining" or "drained"; None if it does not drain
+    root_secrets: LoadedRootSecrets | None = None  # None if it does not mount the operator's copy
 
 
 class Watermark(msgspec.Struct, frozen=True, rename="camel"):
@@ -220,7 +222,7 @@ class Inventory(msgspec.Struct, frozen=True):
     pods: tuple[Pod, ...] = ()
     pvcs: tuple[Pvc, ...] = ()
     predecessor_pods: tuple[Pod, ...] = ()  # of a deleted FaunaCluster with the same name
-    # Services, ConfigMaps and PodDisruptionBudgets by "Kind/name".
+    # Services, ConfigMaps, NetworkPolicies and PodDisruptionBudgets by "Kind/name".
     objects: Mapping[str, Manifest] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
     backup_certificate: Certificate | None = None
@@ -228,7 +230,7 @@ class Inventory(msgspec.Struct, frozen=True):
     ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
     # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.
     outdated_key_secrets: tuple[str, ...] = ()
-    root_secret: bool = False  # whether the Secret with the root secret exists and has its key
+    root_secret: RootSecretState = RootSecretState()
     server_secret_error: str = ""  # why the Secret in spec.tls is unusable; "" if it is usable
     nodes: tuple[Node, ...] | None = None  # None if RBAC denies listing nodes
     templates: TemplateHistory = TemplateHistory()

@@ -168,7 +168,11 @@ def _protected_fields(layer: Manifest) -> Iterator[str]:
             yield f"the volume {volume['name']}"
     fields = [field for field in PROTECTED_CONTAINER_FIELDS if field in own]
     fields += [f"{p}.{each}" for p in PROBES for each in PROBE_HANDLERS if each in own.get(p, ())]
-    fields += ["the variable POD_UID" for each in own.get("env", ()) if each["name"] == "POD_UID"]
+    fields += [
+        f"the variable {each['name']}"
+        for each in own.get("env", ())
+        if each["name"] in ("POD_UID", "FAUNADB_ROOT_SECRET_SET_FILE")
+    ]
     fields += [
         f"a mount at {mount['mountPath']}"
         for mount in own.get("volumeMounts", ())

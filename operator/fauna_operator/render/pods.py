@@ -11,6 +11,7 @@ from typing import Any
 from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
+from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render import names
 from fauna_operator.render.customize import (
     JOB_CPU_MIN,
@@ -146,7 +147,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         "--member-id": str(member_id),
         "--name": desired.host(member_id),
         "--tls-dir": TLS_DIR,
-        "--root-secret-file": f"{ROOT_KEY_DIR}/secret",
+        "--root-secret-file": f"{ROOT_KEY_DIR}/{CURRENT_ENTRY}",
         "--api-listen": f":{names.CLIENT_PORT}",
         "--admin-listen": f":{names.ADMIN_PORT}",
         "--peer-listen": f":{names.PEER_PORT}",
@@ -168,6 +169,8 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         ],
         "env": [
             {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
+            # Not a flag, because an image from before root secret rotation would reject that.
+            {"name": "FAUNADB_ROOT_SECRET_SET_FILE", "value": f"{ROOT_KEY_DIR}/{ENTRY}"},
         ],
         "ports": [
             {"name": "client", "containerPort": names.CLIENT_PORT},
@@ -232,8 +235,8 @@ def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
         {
             "name": "root",
             "secret": {
-                "secretName": desired.root_secret,
-                "items": [{"key": desired.spec.auth.root_secret.key, "path": "secret"}],
+                "secretName": desired.member_auth_secret,
+                "items": [{"key": key, "path": key} for key in (CURRENT_ENTRY, ENTRY)],
                 "defaultMode": 0o440,
             },
         },

@@ -21,6 +21,7 @@ from fauna_operator.model import (
     Action,
     Annotate,
     ChangeMembership,
+    CreateRootSecret,
     Delete,
     Desired,
     RecordTemplate,
@@ -79,8 +80,8 @@ def event_for_action(desired: Desired, action: Action) -> Event | None:
         case TransferLeadership():
             transfer = f"{desired.member(action.leader)} to {desired.member(action.to)}"
             return Event("LeaderTransferred", f"from {transfer}: {action.why}")
-        case Annotate(notice=notice) if notice is not None:
-            return Event(notice.reason, notice.message)
+        case Annotate(notice=notice) | CreateRootSecret(notice=notice) if notice is not None:
+            return Event(notice.reason, notice.message, notice.warning)
         case Delete(kind="PersistentVolumeClaim"):
             return Event("VolumeDeleted", f"{action.name}: {action.why}")
 
@@ -109,6 +110,7 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
         *_operation_events(before, after),
         *_member_events(before, after),
         *_volume_events(before, after),
+        *_root_secret_events(before, after),
     ]
 
 
@@ -136,6 +138,21 @@ def _lifecycle_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
     blocked = find_condition(after, "DrainBlocked")
     if blocked and not find_condition(before, "DrainBlocked"):
         yield Event("DrainBlocked", blocked["message"], warning=True)
+
+
+def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = (find_condition(status, "RootSecretReady") for status in (before, after))
+    reason = current.get("reason")
+    if reason in ("RootSecretMissing", "RootSecretInvalid") and reason != previous.get("reason"):
+        yield Event(reason, current["message"], warning=True)
+    old, new = ((s.get("rootSecret") or {}).get("loadedGeneration") for s in (before, after))
+    if old and new and new != old:
+        ends_at = after["rootSecret"].get("overlapEndsAt")
+        effect = f"works until {ends_at}" if ends_at else "no longer works"
+        yield Event(
+            "RootSecretRotating" if ends_at else "RootSecretRotated",
+            f"all members have loaded generation {new}; the previous root secret {effect}",
+        )
 
 
 def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:

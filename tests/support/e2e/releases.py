@@ -18,10 +18,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import run, wait_for
+from devcluster.deploy import Database
 from devcluster.failures import Unavailable
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM
 from devcluster.tools import ensure
+from support.e2e.services import member_metrics
 
 CHART = REPOSITORY / "charts/fauna-operator"
 NAME = "fauna-operator"
@@ -87,11 +89,14 @@ class Release:
 
     def scrape(self, pod: str, port: str = "8080") -> dict[str, float]:
         """Scrape a pod and return the sum of each metric family's samples (0 if it has none)."""
-        scheme = "" if port == "8080" else "https:"
-        path = f"/api/v1/namespaces/{self.namespace}/pods/{scheme}{pod}:{port}/proxy/metrics"
+        if port == "8080":
+            path = f"/api/v1/namespaces/{self.namespace}/pods/{pod}:{port}/proxy/metrics"
+            text = self.cluster.api.text(path)
+        else:
+            text = member_metrics(Database(self.cluster, self.namespace), pod)
         return {
             sample_name(family.name, family.type): sum(each.value for each in family.samples)
-            for family in text_string_to_metric_families(self.cluster.api.text(path))
+            for family in text_string_to_metric_families(text)
         }
 
     def audit_events(self) -> list[Json]:

@@ -1,6 +1,7 @@
 """Access to a FaunaCluster through the Services that the operator creates."""
 
 from dataclasses import dataclass
+from ipaddress import ip_network
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -44,8 +45,28 @@ class Service:
         }
 
 
+def member_metrics(database: Database, pod: str) -> str:
+    """Scrape a member through the API server, which the cluster's NetworkPolicy does not admit.
+
+    A second policy admits it. That leaves the FaunaCluster unchanged.
+    """
+    api, name = database.cluster.api, f"{database.name}-api-server"
+    servers = api.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
+    addresses = [address for each in servers["endpoints"] for address in each["addresses"]]
+    peers = [{"ipBlock": {"cidr": str(ip_network(address))}} for address in addresses]
+    members = {"fauna.dev/cluster": database.name, "fauna.dev/component": "member"}
+    policy = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": name},
+        "spec": {"podSelector": {"matchLabels": members}, "ingress": [{"from": peers}]},
+    }
+    policies = f"/apis/networking.k8s.io/v1/namespaces/{database.namespace}/networkpolicies"
+    api.apply(f"{policies}/{name}", policy, "kind-test-helpers")
+    return api.text(f"/api/v1/namespaces/{database.namespace}/pods/https:{pod}:8444/proxy/metrics")
+
+
 def requests_received(database: Database, pod: str) -> float:
     """Return the number of client requests that a member has received since it started."""
-    path = f"/api/v1/namespaces/{database.namespace}/pods/https:{pod}:8444/proxy/metrics"
-    families = text_string_to_metric_families(database.cluster.api.text(path))
+    families = text_string_to_metric_families(member_metrics(database, pod))
     return next(each.samples[0].value for each in families if each.name == "faunadb_requests")

@@ -17,10 +17,12 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.cluster.parse import stored_root_secrets
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
 from fauna_operator.model.observed import Disk
+from fauna_operator.model.root_secrets import LoadedRootSecrets
 from fauna_operator.pki import KeyPair
 from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
@@ -58,6 +60,7 @@ class ClusterEnvironment(FaultyApiServer):
     nodes: int = 100  # each node fits one pod; the oldest pending pod is scheduled first
     preferred_leader: int = 0  # the target of the last leadership transfer
     events: list[tuple[str, str]] = field(default_factory=list)  # (reason, note) of each Event
+    root_generations: dict[str, int] = field(default_factory=dict)  # loaded, by pod UID
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
@@ -143,7 +146,20 @@ class ClusterEnvironment(FaultyApiServer):
 
     async def get_status(self, address: Address) -> MemberResponse:
         directory = self._running_directory(address.member_id)
-        return self._member_status(address.member_id, directory)
+        response = self._member_status(address.member_id, directory)
+        return msgspec.structs.replace(response, root_secrets=self.root_secrets(address.member_id))
+
+    def root_secrets(self, member_id: int, sent: int = 0) -> LoadedRootSecrets:
+        """Return what a member has loaded, after it has received the generation `sent`.
+
+        The kubelet of this model mounts the Secret once and never updates it.
+        """
+        uid = self.objects["Pod", f"{NAME}-{member_id}"]["metadata"]["uid"]
+        if uid not in self.root_generations:
+            stored = stored_root_secrets(self.objects.get(("Secret", f"{NAME}-member-auth")))
+            self.root_generations[uid] = stored.generation if stored else 1
+        generation = self.root_generations[uid] = max(self.root_generations[uid], sent)
+        return LoadedRootSecrets(generation, generation)
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
@@ -157,6 +173,8 @@ class ClusterEnvironment(FaultyApiServer):
                 directory.member = True
                 self.voters = {address.member_id: directory.nonce}
                 self.highest_member_id, self.index = address.member_id, 1
+        elif path == "/root-secrets":
+            self.root_secrets(address.member_id, body["generation"])
         elif address.member_id != self.leader():
             raise Stale("not the leader")
         elif path == "/cluster/open":

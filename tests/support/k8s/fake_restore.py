@@ -148,13 +148,18 @@ class RestoreEnvironment(ClusterEnvironment):
     async def get_status(self, address: Address) -> MemberResponse:
         if address.member_id in self.unreachable:
             raise Unreachable("no response within 2 s")
-        return self._status_in_group(address.member_id)
+        response = self._status_in_group(address.member_id)
+        return msgspec.structs.replace(response, root_secrets=self.root_secrets(address.member_id))
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
         member_id, disk = address.member_id, self._disk(address.member_id)
         if member_id in self.unreachable:
             raise Unreachable("no response within 2 s")
+        if path == "/root-secrets":
+            self.root_secrets(member_id, body["generation"])
+            self._finish_write()
+            return
         if path == "/cluster/init":
             self._check_invariant(not self.groups, "the cluster was bootstrapped twice")
             self.groups[1] = Group(

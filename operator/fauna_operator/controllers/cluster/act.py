@@ -7,6 +7,7 @@ a UID or the ID of the committed Raft configuration.
 A request with an unknown outcome is not retried here. The next reconcile observes the result.
 """
 
+import asyncio
 import secrets
 import time
 from base64 import b64decode, b64encode
@@ -39,15 +40,20 @@ from fauna_operator.model import (
     RecordTemplate,
     ResizePvc,
     RotateCa,
+    SendRootSecrets,
+    StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
 )
 from fauna_operator.model.dates import iso
+from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render import names
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
 LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
+
+AdminAction = EnableWrites | ChangeMembership | TransferLeadership | DrainMember | SendRootSecrets
 
 
 async def write_status(kube: Kubernetes, resource: Object, status: Object) -> Object:
@@ -85,13 +91,24 @@ class Actor:
                 preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
                 target = (action.kind, self.desired.namespace, action.name)
                 await self.kube.delete(*target, preconditions, force=action.force)
-            case CreateCa() | RotateCa() | CreateRootSecret() | IssueCertificate():
+            case (
+                CreateCa()
+                | RotateCa()
+                | CreateRootSecret()
+                | StoreRootSecrets()
+                | IssueCertificate()
+            ):
                 await self._create_secret(action)
             case InitializeCluster():
                 await self._initialize(action)
-            case EnableWrites() | ChangeMembership() | TransferLeadership() | DrainMember():
-                target_id = action.member_id if isinstance(action, DrainMember) else action.leader
-                await self._post(target_id, *_admin_request(action))
+            case (
+                EnableWrites()
+                | ChangeMembership()
+                | TransferLeadership()
+                | DrainMember()
+                | SendRootSecrets()
+            ):
+                await self._send(action)
             case _:
                 assert_never(action)
 
@@ -161,7 +178,7 @@ class Actor:
         await self.members.post(address, path, body)
 
     async def _create_secret(
-        self, action: CreateCa | RotateCa | CreateRootSecret | IssueCertificate
+        self, action: CreateCa | RotateCa | CreateRootSecret | StoreRootSecrets | IssueCertificate
     ) -> None:
         """Generate and store key material. Only a rotation changes an existing CA."""
         match action:
@@ -180,10 +197,36 @@ class Actor:
                 await self.kube.create(manifest)
             case RotateCa():
                 await self._rotate_ca(action)
+            case StoreRootSecrets():
+                await self._store_root_secrets(action)
             case IssueCertificate():
                 await self._issue_certificate(action)
             case _:
                 assert_never(action)
+
+    async def _send(self, action: AdminAction) -> None:
+        """Send an action's request. A member that fails does not hold up the other recipients."""
+        path, body = _admin_request(action)
+        match action:
+            case SendRootSecrets():
+                recipients = action.member_ids
+            case DrainMember():
+                recipients = (action.member_id,)
+            case _:
+                recipients = (action.leader,)
+        posts = (self._post(each, path, body) for each in recipients)
+        for result in await asyncio.gather(*posts, return_exceptions=True):
+            if result is not None:
+                raise result
+
+    async def _store_root_secrets(self, action: StoreRootSecrets) -> None:
+        document, current = msgspec.json.encode(action.secrets), action.secrets.current.encode()
+        manifest = self._secret(action.name, {ENTRY: document, CURRENT_ENTRY: current})
+        if action.resource_version:
+            manifest["metadata"]["resourceVersion"] = action.resource_version
+            await self.kube.patch(manifest, apply=True)
+        else:
+            await self.kube.create(manifest)
 
     async def _issue_certificate(self, action: IssueCertificate) -> None:
         ca_secret = await self._read_ca(action)
@@ -233,11 +276,11 @@ class Actor:
         }
 
 
-def _admin_request(
-    action: EnableWrites | ChangeMembership | TransferLeadership | DrainMember,
-) -> tuple[str, Object]:
+def _admin_request(action: AdminAction) -> tuple[str, Object]:
     """Return the path and body of the admin API request for an action."""
     match action:
+        case SendRootSecrets():
+            return "/root-secrets", msgspec.to_builtins(action.secrets)
         case DrainMember():
             return "/cluster/drain", {}
         case EnableWrites():

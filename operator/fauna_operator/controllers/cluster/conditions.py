@@ -7,6 +7,7 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from fauna_operator.controllers.cluster.root_secret_status import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition, readiness
@@ -62,6 +63,7 @@ INTERVENTION_REASONS = PERSISTENT_REASONS | {
     "ReplaceBlocked",
     "RestoreFailed",
     "RolloutStuck",
+    "RootSecretInvalid",
     "VolumeLost",
 }
 DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")
@@ -88,6 +90,7 @@ def condition_states(
         "QuorumAtRisk": _quorum_at_risk(observed),
         "TopologySatisfied": _topology_satisfied(observed),
         "TLSReady": _tls_ready(observed, blocked, now),
+        "RootSecretReady": root_secret_ready(desired, observed),
         "VolumesReady": volumes_ready(desired, observed),
         "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
         "Hibernated": (

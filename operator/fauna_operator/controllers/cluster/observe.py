@@ -212,13 +212,14 @@ async def _read_inventory(
 ) -> tuple[Inventory, dict[str, bytes], Object | None]:
     """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
     namespace, selector = desired.namespace, f"{names.CLUSTER}={desired.name}"
-    kinds = ("Pod", "PersistentVolumeClaim", "Service", "PodDisruptionBudget", "Secret")
+    applied_kinds = ("Service", "PodDisruptionBudget", "NetworkPolicy")
+    kinds = ("Pod", "PersistentVolumeClaim", "Secret", *applied_kinds)
     try:
         async with asyncio.TaskGroup() as group:
             start = group.create_task
             listed = {kind: start(kube.find(kind, namespace, selector)) for kind in kinds}
             identity = start(kube.get("ConfigMap", namespace, f"{desired.name}-identity"))
-            root_secret = start(read_root_secret(kube, desired))
+            root_secret = start(_read_root_secret(kube, desired))
             nodes = start(_read_nodes(kube, desired.spec.scheduling.zone_key))
             templates = start(kube.get("ConfigMap", namespace, f"{desired.name}-template"))
             client_tls = start(_read_client_tls(kube, desired))
@@ -233,11 +234,8 @@ async def _read_inventory(
     secret_data = {item["metadata"]["name"]: parse.secret_data(item) for item in own("Secret")}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
     ca_secret = secret_data.get(f"{desired.name}-ca", {})
-    root_data = parse.secret_data(root_secret.result() or {})
     objects = {
-        f"{kind}/{item['metadata']['name']}": item
-        for kind in ("Service", "PodDisruptionBudget")
-        for item in found[kind]
+        f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
     ca_config_map, server_secret_error = client_tls.result()
     if ca_config_map is not None:
@@ -267,14 +265,14 @@ async def _read_inventory(
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),
         server_secret_error=server_secret_error,
-        root_secret=desired.spec.auth.root_secret.key in root_data,
+        root_secret=parse.root_secret(desired, root_secret.result(), found["Secret"]),
         nodes=nodes.result(),
         templates=parse_template_history(templates.result(), desired),
     )
     return inventory, ca_secret, if_own(identity.result(), desired.name)
 
 
-async def read_root_secret(kube: Kubernetes, desired: Desired) -> Object | None:
+async def _read_root_secret(kube: Kubernetes, desired: Desired) -> Object | None:
     """Return the root Secret, if the spec names it or the operator has generated it."""
     secret = await kube.get("Secret", desired.namespace, desired.root_secret)
     return secret if desired.spec.auth.root_secret.name else if_own(secret, desired.name)

@@ -5,7 +5,7 @@ status, so an identity, date or certificate that cannot be parsed is treated as 
 """
 
 from base64 import b64decode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -33,6 +33,13 @@ from fauna_operator.model.containers import (
     waiting_state,
 )
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.root_secrets import (
+    ENTRY,
+    RootSecret,
+    RootSecretSet,
+    RootSecretState,
+    parse_root_secrets,
+)
 from fauna_operator.render import decode_identity, names
 from fauna_operator.render.ownership import belongs_to_cluster
 
@@ -294,6 +301,26 @@ def key_pair(data: Mapping[str, bytes] | None) -> pki.KeyPair | None:
 def secret_data(secret: Object) -> dict[str, bytes]:
     """Return the base64-decoded data of a Secret."""
     return {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
+
+
+def root_secret(desired: Desired, source: Object | None, own: Iterable[Object]) -> RootSecretState:
+    """Return the state of the root Secret `source`, and of the operator's copy among `own`.
+
+    The copy of a deleted FaunaCluster is overwritten without regard to its contents.
+    """
+    value = secret_data(source or {}).get(desired.spec.auth.root_secret.key)
+    requested = None if value is None else RootSecret(value.decode(errors="replace").strip())
+    copy = next((s for s in own if s["metadata"]["name"] == desired.member_auth_secret), None)
+    if copy is None:
+        return RootSecretState(source is not None, requested)
+    stored = None if belongs_to_predecessor(copy, desired) else stored_root_secrets(copy)
+    version = copy["metadata"]["resourceVersion"]
+    return RootSecretState(source is not None, requested, stored, version)
+
+
+def stored_root_secrets(copy: Object | None) -> RootSecretSet | None:
+    """Return the root secrets in the operator's copy, or None if it is missing or malformed."""
+    return parse_root_secrets(secret_data(copy or {}).get(ENTRY, b""))
 
 
 def is_part_of(item: Object, desired: Desired) -> bool:

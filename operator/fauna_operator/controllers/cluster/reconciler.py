@@ -26,6 +26,7 @@ from fauna_operator.controllers.cluster.act import Actor, write_status
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
+from fauna_operator.controllers.cluster.root_secret_status import unconfirmed_members
 from fauna_operator.controllers.cluster.status import status
 from fauna_operator.controllers.cluster.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
@@ -213,7 +214,7 @@ class ClusterReconciler(Reconciler):
             return delay_s
         # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
-        if decision.waiting or unready:
+        if decision.waiting or unready or unconfirmed_members(observed):
             return WAITING_S
         return ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
 

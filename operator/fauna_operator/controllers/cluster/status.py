@@ -13,6 +13,7 @@ import msgspec
 from fauna_operator.controllers.cluster.ca_rotation import tls_status
 from fauna_operator.controllers.cluster.conditions import condition_states, is_reachable, phase
 from fauna_operator.controllers.cluster.operation import current_operation
+from fauna_operator.controllers.cluster.root_secret_status import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import conditions
@@ -54,6 +55,7 @@ def status(
         "members": _members(desired, observed),
         **({"operation": operation} if operation else {}),
         **_restore_fields(desired, observed),
+        **root_secret_fields(observed),
         **_watermarks(observed, now),
         **tls_status(desired, observed, now),
         "volumeSize": max(

@@ -7,8 +7,12 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.cluster.observe import read_root_secret
-from fauna_operator.controllers.cluster.parse import is_part_of, is_ready, secret_data
+from fauna_operator.controllers.cluster.parse import (
+    is_part_of,
+    is_ready,
+    secret_data,
+    stored_root_secrets,
+)
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     ENDPOINT_ENTRY,
@@ -127,8 +131,10 @@ class Observer:
             if pod["metadata"]["labels"].get(names.ROLE) == "leader" and is_ready(pod)
             if is_part_of(pod, cluster) and is_owned_by(pod, cluster.uid)
         ]
-        root = _entries(await read_root_secret(self._kube, cluster))
-        root_secret = root.get(cluster.spec.auth.root_secret.key, "").strip()
+        # The members' own copy stays valid even if the Secret in the spec is unusable.
+        copy = await self._kube.get("Secret", cluster.namespace, cluster.member_auth_secret)
+        stored = stored_root_secrets(if_own(copy, cluster.name))
+        root_secret = stored.current if stored else ""
         if not leaders or not root_secret:
             message = f"FaunaCluster {cluster.name} is not available; see its conditions"
             return Blocked("ClusterUnavailable", message)

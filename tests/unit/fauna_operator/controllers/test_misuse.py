@@ -99,8 +99,10 @@ def ca_data(now: float) -> dict[str, str]:
     [
         ("ConfigMap", "orders-identity"),
         ("ConfigMap", "orders-ca"),
+        ("NetworkPolicy", "orders-members"),
         ("PodDisruptionBudget", "orders"),
         ("Secret", "orders-ca"),
+        ("Secret", "orders-member-auth"),
         ("Secret", "orders-member-tls-1"),
         ("Secret", "orders-root"),
         ("Service", "orders-read"),
@@ -122,7 +124,7 @@ def test_cluster_neither_changes_nor_uses_an_unrelated_object(
 
 def test_root_secret_that_the_spec_names_needs_no_labels() -> None:
     env = fake_cluster.new_environment(replicas=1, auth={"rootSecret": {"name": "orders-root"}})
-    stranger(env, "Secret", "orders-root", data={"secret": "eA=="})
+    stranger(env, "Secret", "orders-root", data={"secret": "YS1yb290LXNlY3JldC00a1A5elE3bQ=="})
 
     run_cluster(env)
 
@@ -161,7 +163,9 @@ def test_unrelated_pod_is_not_adopted_or_deleted(name: str) -> None:
 
 def test_root_secret_is_not_sent_to_a_pod_that_only_has_the_leader_labels() -> None:
     env = fake_jobs.new_environment()
-    stranger(env, "Secret", "orders-root", OURS, data={"secret": "eA=="})
+    stored = b'{"generation": 1, "secrets": [{"secret": "a-root-secret-4kP9zQ7m"}]}'
+    data = {"root-secrets.json": b64encode(stored).decode()}
+    stranger(env, "Secret", "orders-member-auth", OURS, data=data)
     labels = {**OURS, names.MEMBER_ID: "1", names.ROLE: "leader"}
     ready = {"podIP": "192.0.2.1", "conditions": [{"type": "Ready", "status": "True"}]}
     stranger(env, "Pod", "orders-1", labels, status=ready)

@@ -4,63 +4,21 @@ import asyncio
 import re
 from typing import Any
 
-import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.backup.model import Backup, Observation
-from fauna_operator.controllers.backup.observe import parse_cluster
-from fauna_operator.controllers.backup.plan import plan
-from fauna_operator.controllers.backup.render import archive_deployment, backup_job, delete_job
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model import Desired
 from fauna_operator.model.containers import container_spec
-from fauna_operator.model.restores import ExternalBackup
-from fauna_operator.model.stores import BackupStore, S3Store
-from fauna_operator.render import member_pod, template_hash
+from fauna_operator.render import template_hash
 from fauna_operator.render.customize import KINDS, template_error
-from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from support.chart import ROOT
-from support.k8s import fake_cluster, fake_jobs
+from support.k8s import fake_cluster
+from support.k8s.rendered_pods import cluster, first_step, pods
 
 Object = dict[str, Any]
 
-IDENTITY = ClusterIdentity(fake_jobs.CLUSTER_ID, 1, 1, 4, bootstrapped=True)
-SOURCE = ExternalBackup(BackupStore(s3=S3Store("backups")), "c", "b")
-RESTORE = RestoreJobSpec("r", "pvc", 1, "c", 1, SOURCE, None, "", 0, "1h", None)
 PAGE = (ROOT / "docs/how-to/customize-pods.md").read_text()
-
-
-def cluster(**spec: Any) -> Object:
-    resource = fake_jobs.new_environment().objects["FaunaCluster", fake_jobs.CLUSTER]
-    return {**resource, "spec": {**resource["spec"], **spec}}
-
-
-def first_step(resource: Object) -> tuple[Backup, Any]:
-    """Return a new backup of the cluster and the plan for it."""
-    env = fake_jobs.new_environment()
-    backup = Backup.from_resource(env.put(fake_jobs.backup(deletionPolicy="Retain")))
-    return backup, plan(backup, Observation(parse_cluster(resource)), env.now)
-
-
-def pods(**spec: Any) -> dict[str, Object]:
-    """Render every kind of pod. The deletion Job is rendered as if the cluster were gone."""
-    resource = cluster(**spec)
-    desired, source = Desired.from_resource(resource), parse_cluster(resource)
-    assert source is not None
-    backup, step = first_step(resource)
-    backup = msgspec.structs.replace(backup, record=step.actions[0].record)
-    workloads = {
-        "backup": backup_job(backup, source, 60),
-        "delete": delete_job(backup, None),
-        "restore": restore_job(desired, RESTORE),
-        "validate": trial_job(desired, RESTORE),
-        "archive": archive_deployment(desired, source),
-    }
-    for each in workloads.values():
-        assert each["metadata"]["labels"] == each["spec"]["template"]["metadata"]["labels"]
-    templates = {name: each["spec"]["template"] for name, each in workloads.items()}
-    return {"member": member_pod(desired, IDENTITY, 1), **templates}
 
 
 def own(**fields: Any) -> Object:

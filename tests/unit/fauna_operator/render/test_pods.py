@@ -9,7 +9,7 @@ from fauna_operator.render import member_pod, member_pvc, services, template_has
 from fauna_operator.render.network import disruption_budget
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "42dc2ba3a50b"
+GOLDEN = "5f4a233584bf"
 
 
 def desired(**spec: Any) -> Desired:
@@ -28,6 +28,8 @@ def test_template_hash_depends_only_on_fields_that_affect_pods() -> None:
     same: list[dict[str, Any]] = [
         {"replicas": 5},
         {"paused": True},
+        {"auth": {"rootSecret": {"name": "mine", "key": "other"}, "rootSecretOverlap": "0s"}},
+        {"networkPolicy": {"enabled": False}},
         {"selfHealing": {"enabled": False}},
     ]
     other: list[dict[str, Any]] = [
@@ -39,7 +41,6 @@ def test_template_hash_depends_only_on_fields_that_affect_pods() -> None:
         {"scheduling": {"priorityClassName": "high"}},
         {"scheduling": {"zoneSpread": "None"}},
         {"image": {"pullSecrets": ["registry"]}},
-        {"auth": {"rootSecret": {"name": "mine"}}},
     ]
 
     assert {GOLDEN} == {template_hash(desired(**spec)) for spec in same}

@@ -159,8 +159,14 @@ def test_blocked_cluster_rereads_until_unblocked(changes: ChangeTracker, clock: 
     cluster = idle_reconciler(env, changes, clock)
     assert ("False", "RootSecretMissing") == conditions(env)["Ready"]
 
-    env.put({"kind": "Secret", "metadata": {"name": "mine"}, "data": {"secret": "c2VjcmV0"}})
-    asyncio.run(cluster.reconcile())
+    env.put(
+        {
+            "kind": "Secret",
+            "metadata": {"name": "mine"},
+            "data": {"secret": "YS1yb290LXNlY3JldC00a1A5elE3bQ=="},
+        }
+    )
+    asyncio.run(converge(env, cluster))
 
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 

@@ -29,6 +29,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    RootSecretSet,
     TransferLeaderRequest,
 )
 
@@ -92,6 +93,9 @@ class FakeAdministration:
     async def confirm_clock(self) -> ClockReport:
         self._record({})
         return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
+
+    async def set_root_secrets(self, request: RootSecretSet) -> None:
+        self._record(request)
 
     def drain(self) -> None:
         self._record("drain")
@@ -402,3 +406,11 @@ async def test_downloads_and_membership_changes_are_audited(admin: AdminFixture)
     for _, fields in admin.audited:
         assert ("operator", "127.0.0.1") == (fields["actor"]["name"], fields["source"])
         assert fields["actor"]["serial"]
+
+
+async def test_root_secrets_of_the_manual_are_passed_on(admin: AdminFixture) -> None:
+    status, body, _ = await admin.call("POST", "/root-secrets", EXAMPLES["request root-secrets"])
+
+    assert (200, b"{}") == (status, body)
+    request = json.loads(msgspec.json.encode(admin.administration.requests[0]))
+    assert EXAMPLES["request root-secrets"] == request

@@ -161,3 +161,29 @@ def test_inspection_reports_a_corrupt_log(settings: MemberSettings) -> None:
     assert isinstance(log, dict)
     assert str(log["corrupt"]).startswith("header: ")
     assert "member" == report["state"]
+
+
+def test_cursor_key_is_random_unless_the_directory_comes_from_an_earlier_version(
+    settings: MemberSettings,
+    tmp_path: Path,
+) -> None:
+    def key(opener: DirectoryOpener, root_secret: str) -> bytes:
+        opener.root_secret = root_secret
+        directory, _ = opener.open() or opener.bootstrap()
+        directory.close()
+        return directory.identity.cursor_key
+
+    openers = [
+        DirectoryOpener(dataclasses.replace(settings, data_dir=tmp_path / str(number)))
+        for number in range(4)
+    ]
+    for opener in openers[2:]:
+        opener.join(b"s" * 16, b"")
+
+    keys = [key(opener, "first") for opener in openers]
+    later_keys = [key(opener, "rotated") for opener in openers]
+    for opener in openers:
+        opener.files.close()
+
+    assert (3, keys[2], {32}) == (len(set(keys)), keys[3], set(map(len, keys)))
+    assert keys == later_keys

@@ -27,6 +27,7 @@ from fauna_operator.controllers.cluster.plan import (
     replacement,
     resources,
     rollout,
+    root_secret,
     total_loss,
 )
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
@@ -75,6 +76,8 @@ RULES = (
     Rule("stop_when_paused", stop_when_paused, polls=False),
     Rule("adopt_volumes", adoption.adopt_volumes, polls=False),
     Rule("ensure_identity", identity.ensure_identity, polls=False),
+    # Runs early, so that no other operation delays the revocation of a leaked secret.
+    Rule("rotate_root_secret", root_secret.rotate_root_secret),
     Rule("hibernate", hibernation.hibernate, "Hibernate", "Hibernating", polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),

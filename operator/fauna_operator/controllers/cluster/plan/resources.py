@@ -10,6 +10,7 @@ its data is lost and the member must be replaced.
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.root_secret import ensure_source
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import in_use, new_volume_size, target_size
@@ -21,7 +22,6 @@ from fauna_operator.model import (
     Blocked,
     Create,
     CreateCa,
-    CreateRootSecret,
     Delete,
     IssueCertificate,
     Pod,
@@ -43,6 +43,7 @@ from fauna_operator.render import (
     template_hash,
 )
 from fauna_operator.render.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
+from fauna_operator.render.network_policy import network_policy, network_policy_name
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 CANNOT_START = frozenset(
@@ -59,7 +60,7 @@ CANNOT_START = frozenset(
 
 
 def ensure_objects(view: View) -> Outcome:
-    """Create or update the Secrets, certificates, Services and PodDisruptionBudget."""
+    """Create or update the Secrets, certificates, Services and policies."""
     desired, inventory = view.desired, view.observed.inventory
     actions: list[Action] = []
     blockers: list[Blocked] = []
@@ -71,25 +72,21 @@ def ensure_objects(view: View) -> Outcome:
             "join and the operator cannot query them; restore the Secret"
         )
         blockers.append(Blocked("CASecretMissing", message))
-    if not inventory.root_secret:
-        if desired.spec.auth.root_secret.name:
-            key = desired.spec.auth.root_secret.key
-            missing = (
-                f"spec.auth.rootSecret refers to key {key} of Secret {desired.root_secret}, "
-                "which does not exist"
-            )
-            blockers.append(Blocked("RootSecretMissing", missing))
-        else:
-            key = desired.spec.auth.root_secret.key
-            actions.append(CreateRootSecret(desired.root_secret, key))
+    root_secret = ensure_source(view)
+    actions += root_secret.actions
+    blockers += root_secret.blocked
     if inventory.ca is not None and view.now < inventory.ca.not_after:
         actions.extend(_certificates_to_issue(view, inventory.ca))
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
     if desired.spec.enable_pdb:
         manifests.append(disruption_budget(desired, _voter_count(view)))
-    elif budget := inventory.objects.get(f"PodDisruptionBudget/{desired.name}"):
-        version = budget["metadata"]["uid"], budget["metadata"]["resourceVersion"]
-        actions.append(Delete("PodDisruptionBudget", desired.name, *version, "enablePDB is false"))
+    else:
+        actions += _delete_object(view, "PodDisruptionBudget", desired.name, "enablePDB is false")
+    if desired.spec.network_policy.enabled:
+        manifests.append(network_policy(desired))
+    else:
+        why = "networkPolicy.enabled is false"
+        actions += _delete_object(view, "NetworkPolicy", network_policy_name(desired), why)
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca is not None:
         manifests.append(ca_config_map(desired, inventory.ca.pem))
     if view.server_secret_unusable:
@@ -99,16 +96,24 @@ def ensure_objects(view: View) -> Outcome:
     return Outcome((*actions, *applied.actions), (*blockers, *applied.blocked))
 
 
+def _delete_object(view: View, kind: str, name: str, why: str) -> list[Action]:
+    """Return the action that deletes one of the cluster's objects, or [] if it does not exist."""
+    if (item := view.observed.inventory.objects.get(f"{kind}/{name}")) is None:
+        return []
+    return [Delete(kind, name, item["metadata"]["uid"], item["metadata"]["resourceVersion"], why)]
+
+
 def _apply_changed(view: View, manifests: list[Manifest]) -> Outcome:
-    """Apply the manifests that differ. A rejected Service must not hold up the later rules."""
+    """Apply the manifests that differ. A rejected object must not hold up the later rules."""
     actions, blockers, inventory = [], [], view.observed.inventory
     for manifest in manifests:
         kind, metadata = manifest["kind"], manifest["metadata"]
         if is_up_to_date(inventory.objects.get(f"{kind}/{metadata['name']}"), manifest):
             continue
         if why := view.observed.rejections.get(metadata.get("annotations", {}).get(TEMPLATE_HASH)):
-            message = f"cannot apply spec.services to {kind} {metadata['name']}: {why}"
-            blockers.append(Blocked("ServiceRefused", message))
+            field = "networkPolicy" if kind == "NetworkPolicy" else "services"
+            message = f"cannot apply spec.{field} to {kind} {metadata['name']}: {why}"
+            blockers.append(Blocked(f"{kind}Refused", message))
         else:
             actions.append(Apply(manifest))
     return Outcome(tuple(actions), tuple(blockers))

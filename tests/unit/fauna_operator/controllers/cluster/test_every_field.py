@@ -7,6 +7,7 @@ import asyncio
 import copy
 import itertools
 import time
+from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -59,6 +60,9 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "shutdownTimeout"): "1m",
     ("server", "snapshotLogSize"): "1Gi",
     ("services",): {"client": {"type": "NodePort"}},
+    ("auth", "rootSecretOverlap"): "0s",
+    ("networkPolicy", "extraPeers"): [{"podSelector": {}}],
+    ("networkPolicy", "monitoringPeers"): [],
     ("selfHealing", "unreachableAfter"): "10m",
     ("tls", "extraDNSNames"): ["orders.example.com"],
     ("tls", "caRotation", "publishPeriod"): "24h",
@@ -138,6 +142,9 @@ def converged() -> ClusterEnvironment:
     """A converged three-member cluster. Tests must copy it."""
     env = new_environment(replicas=3)
     asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+    other_secret = b64encode(b"another-root-secret-7Hq2xLm9").decode()
+    env.put({"kind": "Secret", "metadata": {"name": "another"}, "data": {"secret": other_secret}})
+    env.objects["Secret", f"{NAME}-root"]["data"]["another"] = other_secret
     return env
 
 

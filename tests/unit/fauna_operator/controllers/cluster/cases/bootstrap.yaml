@@ -17,6 +17,7 @@
     - apply Service orders-leader
     - apply Service orders-members
     - apply PodDisruptionBudget orders
+    - apply NetworkPolicy orders-members
 - name: PVCs are created after Secrets and Services
   identity: {bootstrapped: false}
   actions:

@@ -43,13 +43,17 @@ from fauna_operator.model import (
     TemplateHistory,
 )
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
+from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
+from fauna_operator.render.network_policy import network_policy
 
 CASES = [
     pytest.param(case, id=case["name"])
     for path in sorted((Path(__file__).parent.parent / "cases").glob("*.yaml"))
     for case in yaml.safe_load(path.read_text())
 ]
+_SECRET = RootSecret("a-root-secret-4kP9zQ7m")
+ROOT_SECRET = RootSecretState(exists=True, requested=_SECRET, stored=RootSecretSet(1, (_SECRET,)))
 NOW = 1000.0
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 
@@ -149,6 +153,7 @@ def _inventory(
         *services(desired, read_replicas_only=has_readers),
         disruption_budget(desired, voters),
         ca_config_map(desired, case.get("published_ca", "PEM")),
+        network_policy(desired),
     )
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
@@ -169,7 +174,9 @@ def _inventory(
         certificate_users=_certificate_users(case, pods),
         ca=_ca(case) if objects_exist and case.get("ca") != "none" else None,
         outdated_key_secrets=tuple(case.get("outdated_key_secrets", ())),
-        root_secret=objects_exist and case.get("root_secret", True),
+        root_secret=ROOT_SECRET
+        if objects_exist and case.get("root_secret", True)
+        else RootSecretState(),
         server_secret_error=case.get("server_secret_error", ""),
         nodes=tuple(_node(n, given) for n, given in enumerate(case.get("nodes", [True]))),
         templates=_templates(case, desired),
