@@ -29,7 +29,6 @@ from faunadb.model.codec import (
     RaiseCeiling,
     RaiseFeatureLevel,
     RemoveVersions,
-    RequestId,
     Transaction,
     TransactionBatch,
     decode_payload,
@@ -38,10 +37,11 @@ from faunadb.model.codec import (
 from faunadb.store.idempotency import (
     EVICTION_SLACK_US,
     REQUEST_HORIZON_US,
-    RequestTable,
     expired_requests,
+    group_pairs,
     oldest_request_us,
     request_pairs,
+    split_request_key,
 )
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
@@ -304,7 +304,7 @@ class _Batch:
         self.oldest_request = oldest_request
         self._puts: list[tuple[bytes, bytes]] = []
         self.changes: list[tuple[bytes, int]] = []  # The effect of each key on the state hash.
-        self._requests: set[RequestId] = set()
+        self._positions: dict[bytes, set[int]] = {}  # The applied requests, by group.
         self._hash = int.from_bytes(record.state_hash, "big")
         self._applied = record.applied
         self._last_ts = record.last_ts
@@ -390,15 +390,15 @@ class _Batch:
             for key, raw in transaction.writes:
                 if raw is None:
                     self._delete_key(key)
-                    continue
-                if not key.endswith(suffix) or key[0] not in _VERSIONED:
+                elif key.endswith(suffix) and key[0] in _VERSIONED:
+                    self._puts.append((key, raw))
+                    if len(self._puts) >= STEP_PAIRS_MAX:
+                        self._flush()
+                        yield
+                else:
                     raise Malformed(
                         "a written key is not a version with the transaction's timestamp"
                     )
-                self._puts.append((key, raw))
-                if len(self._puts) >= STEP_PAIRS_MAX:
-                    self._flush()
-                    yield
         self._record_requests(transactions)
         oldest = self.oldest_request
         if oldest is not None and oldest < self._last_ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:
@@ -407,16 +407,19 @@ class _Batch:
             self.oldest_request = oldest_request_us(self._writer)
 
     def _record_requests(self, transactions: Sequence[Transaction]) -> None:
-        stored = RequestTable(self._writer)
-        for transaction in transactions:
-            if (request := transaction.request) is None:
-                continue
-            is_duplicate = request in self._requests or stored.find(request) is not None
-            assert not is_duplicate, "a request was applied twice"
-            self._requests.add(request)
-            if self.oldest_request is None or request.created_us < self.oldest_request:
-                self.oldest_request = request.created_us
-        self._puts += request_pairs(transactions)
+        for pair in request_pairs(transactions):
+            created_us, group, positions = split_request_key(pair[0])
+            applied = self._positions.get(group)
+            if applied is None:
+                applied = self._positions[group] = set()
+                for key, _ in group_pairs(self._writer, group):
+                    applied.update(split_request_key(key)[2])
+            expected_count = len(applied) + len(positions)
+            applied.update(positions)
+            assert len(applied) == expected_count, "a request was applied twice"
+            self._puts.append(pair)
+            if self.oldest_request is None or created_us < self.oldest_request:
+                self.oldest_request = created_us
 
     def _delete_key(self, key: bytes) -> None:
         self._flush()

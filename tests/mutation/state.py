@@ -16,8 +16,8 @@ MUTATIONS = (
     Mutation(
         name="duplicate request is applied without an error",
         file="state_machine.py",
-        old="is_duplicate = request in self._requests or stored.find(request) is not None",
-        new="is_duplicate = False",
+        old="assert len(applied) == expected_count,",
+        new="assert True,",
         test=f"{MACHINE}::test_duplicate_request_fails_assertion",
         fails_with="Failed",
     ),
@@ -60,7 +60,7 @@ MUTATIONS = (
     Mutation(
         name="oldest request is tracked by arrival order",
         file="state_machine.py",
-        old="if self.oldest_request is None or request.created_us < self.oldest_request:",
+        old="if self.oldest_request is None or created_us < self.oldest_request:",
         new="if self.oldest_request is None:",
         test=f"{MACHINE}::test_idempotency_records_expire_correctly_when_applied_out_of_order",
     ),

@@ -41,7 +41,8 @@ class Channel(asyncio.Protocol):
         self._reader = FrameReader()
         self._out: list[bytes] = []
         self._out_bytes = 0
-        self._scheduled = self._paused = False
+        self._paused = False
+        self._scheduled: asyncio.Handle | None = None
         self._coalesce_timer: asyncio.TimerHandle | None = None
         self.closed = False
         self.last_received_s = self._loop.time()
@@ -71,11 +72,15 @@ class Channel(asyncio.Protocol):
         if self._paused or self._scheduled:
             return True
         if urgent:
-            self._scheduled = True
-            self._loop.call_soon(self._flush)
+            self._scheduled = self._loop.call_soon(self._flush)
         elif self._coalesce_timer is None:
             self._coalesce_timer = self._loop.call_later(COALESCE_DELAY_S, self._flush)
         return True
+
+    def flush_urgent(self) -> None:
+        """Write the queued frames now if one is urgent, instead of in the next loop iteration."""
+        if self._scheduled is not None:
+            self._flush()
 
     def close(self) -> None:
         """Flush the queued frames and close the connection."""
@@ -89,7 +94,9 @@ class Channel(asyncio.Protocol):
             self._transport.abort()
 
     def _flush(self) -> None:
-        self._scheduled = False
+        if self._scheduled is not None:
+            self._scheduled.cancel()
+            self._scheduled = None
         if self._coalesce_timer is not None:
             self._coalesce_timer.cancel()
             self._coalesce_timer = None

@@ -244,6 +244,12 @@ class PeerNetwork:
             return False
         return link.channel.send(FrameType.NODE, bytes((kind,)) + body)
 
+    def flush(self) -> None:
+        """Write the urgent messages now, instead of in the next iteration of the event loop."""
+        for link in self._outbound.values():
+            if link.channel is not None:
+                link.channel.flush_urgent()
+
     # ------------------------------------------------------------ called by the links
 
     def record_hello(self, hello: Hello) -> None:

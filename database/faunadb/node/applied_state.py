@@ -4,8 +4,8 @@
 the tip for a new leader.
 
 Applied entries are already durable in the log, so writing them to the store can be deferred.
-A flush starts on every tick and before a query reads the applied state. A write's response
-therefore does not wait for a store commit, and many writes share one.
+A flush starts on every tick, after a change to the catalog, and before a query reads the applied
+state. The response to an ordinary write does not wait for a store commit, and many share one.
 
 A flush that needs more than one time slice, because an entry is large or its pages are not in
 memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
@@ -33,10 +33,12 @@ from faunadb.model.codec import (
     Payload,
     QueryResponse,
     RaiseCeiling,
+    Transaction,
     decode_payload,
     transactions_in,
 )
 from faunadb.model.schema import Schema
+from faunadb.node.audit import audited
 from faunadb.node.leader import Tip
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
@@ -173,7 +175,8 @@ class AppliedState:
         is_full = (
             len(self._unflushed) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
         )
-        if is_full or self.subscriptions:
+        # Routing and tenants use the stored catalog, so a change to it is stored at once.
+        if is_full or self.subscriptions or audited(entries):
             self.start_flush()
 
     def flush(self) -> None:
@@ -222,20 +225,23 @@ class AppliedState:
         waiting, stored = self._waiting_for_store, self._machine.record.applied[1]
         while waiting and waiting[0][0] <= stored:
             self.run_queue.defer(*waiting.popleft()[1:])
+        transactions: list[Transaction] = []
         for outcome in outcomes:
             if isinstance(outcome, Applied):
-                for transaction in outcome.transactions:
-                    ts, writes = transaction.ts, transaction.writes
-                    if changes_schema(writes):
-                        self._schemas.forget_latest()
-                    self._tenants.applied(writes)
-                    self.subscriptions.applied(ts, writes)
-                    self._change_cache.applied(ts, writes)
+                transactions += outcome.transactions
             elif isinstance(outcome, Hashed):
                 self._hashes[Index(outcome.index)] = outcome.state_hash
                 self._new_hashes.append((Index(outcome.index), outcome.state_hash))
                 if len(self._hashes) > HASHES_KEPT_MAX:
                     del self._hashes[next(iter(self._hashes))]
+        writes = [pair for transaction in transactions for pair in transaction.writes]
+        if changes_schema(writes):
+            self._schemas.forget_latest()
+        self._tenants.applied(writes)
+        if self.subscriptions or self._change_cache.is_active:
+            for transaction in transactions:
+                self.subscriptions.applied(transaction.ts, transaction.writes)
+                self._change_cache.applied(transaction.ts, transaction.writes)
 
     def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
         overlay = Overlay(self._metadata)
@@ -301,7 +307,7 @@ class AppliedState:
         if caller.claim is None and not caller.path:
             return ROOT_TENANT
         try:
-            return self._tenants.find(caller, self.last_ts)
+            return self._tenants.find(caller, lambda: self.last_ts)
         except INTERNAL_ERRORS as error:
             self._engine.on_internal_error(error)
             return UNVERIFIED

@@ -1,7 +1,8 @@
 """The asyncio driver of a `Member`, which delivers its events and timer ticks.
 
 All events in one iteration of the event loop form a batch. The first event schedules the flush with
-`call_soon`, so batches grow under load and a single client sees no added latency.
+`call_soon`, so batches grow under load and a single client sees no added latency. The flush ends
+with one write to each peer, which carries all the messages of the batch.
 
 Note: an exception from the member means that an invariant is broken. It terminates the process,
 because the member's later messages could not be trusted.
@@ -33,7 +34,8 @@ _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another 
 class MemberDriver:
     """Runs `member` on the current event loop. `fatal` must terminate the process.
 
-    `cpu_time_s` returns the CPU time that the calling thread has used.
+    `cpu_time_s` returns the CPU time that the calling thread has used. `flush_peers` writes the
+    messages that are queued for other members.
     """
 
     def __init__(
@@ -42,8 +44,9 @@ class MemberDriver:
         clock: Clock,
         fatal: Callable[[BaseException], None],
         cpu_time_s: Callable[[], float] = lambda: 0.0,
+        flush_peers: Callable[[], None] = lambda: None,
     ) -> None:
-        self._cpu_time_s = cpu_time_s
+        self._cpu_time_s, self._flush_peers = cpu_time_s, flush_peers
         self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
@@ -85,13 +88,13 @@ class MemberDriver:
         """
         if self._stopped:
             return None
+        if not self._flush_scheduled:  # first, to precede the writes that `event` schedules
+            self._schedule_flush()
         try:
-            result = event(*arguments)
+            return event(*arguments)
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
             return None
-        self._schedule_flush()
-        return result
 
     # ------------------------------------------------------------ time
 
@@ -131,6 +134,7 @@ class MemberDriver:
             return
         try:
             self.member.flush_batch()
+            self._flush_peers()
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
             return

@@ -32,7 +32,7 @@ class RunQueue:
         self._until_s: float | None = None  # the end of the slice, while work is running
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return self._waiting.count
 
     def run(self, work: Work, tenant: TenantPath = ()) -> None:
         """Run `work` now if the slice has time left, and otherwise in a later batch.
@@ -40,7 +40,7 @@ class RunQueue:
         Work that continues the running work does not wait behind the queue a second time.
         """
         if self._until_s is None:
-            if self._waiting or self._left_s <= 0:
+            if self._waiting.count or self._left_s <= 0:
                 self.defer(work, tenant)
             else:
                 self._run(work)
@@ -61,7 +61,7 @@ class RunQueue:
         """
         now_s, outer_until_s, count = self._now_s, self._until_s, 0
         is_continuation = outer_until_s is not None and len(items) == 1
-        if is_continuation or not self._waiting:
+        if is_continuation or not self._waiting.count:
             started_s = at_s = now_s()
             until_s = self._until_s = outer_until_s or started_s + self._left_s
             try:
@@ -82,7 +82,7 @@ class RunQueue:
     def next_slice(self) -> None:
         """Begin a new time slice and run the waiting work that fits into it."""
         self._left_s = SLICE_S
-        while self._waiting and self._left_s > 0:
+        while self._waiting.count and self._left_s > 0:
             (tenant, work), before_s = self._waiting.pop(), self._left_s
             self._run(work)
             self._waiting.charge(tenant, before_s - self._left_s)

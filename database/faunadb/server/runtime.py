@@ -74,6 +74,8 @@ class RunningMember:
         opened: tuple[DataDirectory, Restored],
         peers: Peers,
         transfer: Transfer | None,
+        *,
+        flush_peers: Callable[[], None] = lambda: None,
     ) -> None:
         self._loop, self._files = asyncio.get_running_loop(), opener.files
         self.directory, restored = opened
@@ -129,7 +131,7 @@ class RunningMember:
         self._audit_writer = AuditWriter(logger.audit)
         member.on_audited = self._audit_writer.committed
         self.collation = CollationCheck(logger)
-        self.node = MemberDriver(member, clock, self.fatal, time.thread_time)
+        self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
     def _create_snapshot_manager(
         self, settings: MemberSettings, transfer: Transfer | None

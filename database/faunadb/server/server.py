@@ -220,7 +220,12 @@ class MemberServer:
         )
         await self._root_secrets.start_recording()
         running = self._context.running = RunningMember(
-            self._settings, self._context.opener, opened, network, self._context.send_snapshot
+            self._settings,
+            self._context.opener,
+            opened,
+            network,
+            self._context.send_snapshot,
+            flush_peers=network.flush,
         )
         self._admin_service.node, self._database.running = running.node, running
         self._admin_service.recovering = False

@@ -36,6 +36,11 @@ class ChangeCache:
         self._key_count = self._idle_transactions = 0
         self._since: int | None = None
 
+    @property
+    def is_active(self) -> bool:
+        """Whether transactions are being recorded."""
+        return self._since is not None
+
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
         """Record the transaction at `ts` microseconds, if the cache is active."""
         if self._since is None:

@@ -74,13 +74,20 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
 
 def seal(effects: Effects, ts: int) -> Writes:
     """Return the key-value pairs to store for a transaction at `ts`, each key once."""
-    return tuple(chain.from_iterable(seal_in_parts(effects, ts)))
+    if effects.deferred:
+        return tuple(chain.from_iterable(seal_in_parts(effects, ts)))
+    end = _suffix(effects, ts)
+    return tuple([(prefix + end, raw) for prefix, raw in effects.writes])
+
+
+def _suffix(effects: Effects, ts: int) -> bytes:
+    assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
+    return suffix(ts)
 
 
 def seal_in_parts(effects: Effects, ts: int) -> Iterator[Writes]:
     """Yield the result of `seal` in parts of at most `PART_PAIRS_MAX` pairs."""
-    assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
-    end = suffix(ts)
+    end = _suffix(effects, ts)
     resolved: dict[bytes, bytes] = {}  # A deferred entry replaces a write with the same prefix.
     for start in range(0, len(effects.deferred), PART_PAIRS_MAX):
         for deferred, raw in effects.deferred[start : start + PART_PAIRS_MAX]:

@@ -6,15 +6,15 @@ alone. All replicas therefore evict the same records, and an ID that is too old 
 can be recognized as such. See safety rule 5 in `docs/internals/safety.md`.
 
 The IDs that a member generates for one batch form a group: they differ only in the last byte of the
-nonce, their position. The records of a group that commit in one log entry share a key-value pair,
-as far as they fit in a page. Its key ends with all their positions.
+nonce, their position. Consecutive records of a group in one log entry share a key-value pair, as
+far as they fit in a page. Its key ends with all their positions.
 
 Note: the leader must check the table before it proposes a write. A duplicate that reaches the state
 machine crashes the member.
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import islice
 
 import msgspec
@@ -39,10 +39,12 @@ GROUP_REQUESTS_MAX = 256
 GROUP_NONCE_BYTES = 15
 _GROUP_KEY_BYTES = len(keys.REQUESTS) + 8 + GROUP_NONCE_BYTES
 # A larger value would need consecutive free pages, which makes the state file grow.
-_SHARED_VALUE_BYTES_MAX = 4000
+_SHARED_BYTES_MAX = 4000
 _RESPONSE_OVERHEAD_BYTES = 64  # An upper bound on the encoded numbers and length fields.
 _encode = msgspec.msgpack.Encoder().encode
-_WITH_SECRET = frozenset({SystemCollection.KEY, SystemCollection.TOKEN})
+_WITH_SECRET = frozenset(
+    int(coll).to_bytes(4, "big") for coll in (SystemCollection.KEY, SystemCollection.TOKEN)
+)
 
 
 class IdempotencyRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -76,11 +78,10 @@ def response_to_store(
 
 
 def _reveals_secret(effects: Effects) -> bool:
-    heads = {prefix[: keys.HEAD_BYTES] for prefix, raw in effects.writes if raw != DELETED}
-    return any(
-        head.startswith(keys.DOCUMENTS) and keys.key_owner(head)[1] in _WITH_SECRET
-        for head in heads
-    )
+    for prefix, raw in effects.writes:
+        if prefix[keys.OWNER] in _WITH_SECRET and prefix[:1] == keys.DOCUMENTS and raw != DELETED:
+            return True
+    return False
 
 
 def is_in_window(request: RequestId, now_us: int, latest_us: int) -> bool:
@@ -97,31 +98,39 @@ def idempotency_record(transaction: Transaction) -> IdempotencyRecord:
 
 def request_pairs(transactions: Iterable[Transaction]) -> list[tuple[bytes, bytes]]:
     """Return the key-value pairs that record the outcomes of the requests in one log entry."""
-    groups: dict[tuple[int, bytes], list[tuple[int, bytes]]] = {}
-    for transaction in transactions:
-        if (request := transaction.request) is not None:
-            records = groups.setdefault((request.created_us, request.nonce[:-1]), [])
-            records.append((request.nonce[-1], _encode(idempotency_record(transaction))))
-    return [
-        pair for group, records in groups.items() for pair in _pack(_group_key(*group), records)
-    ]
-
-
-def _pack(group_key: bytes, records: list[tuple[int, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the pairs for the (position, encoded record) of one group."""
-    start = size = 0
-    for end, (_, raw) in enumerate(records):
-        if size and size + len(raw) > _SHARED_VALUE_BYTES_MAX:
-            yield _pair(group_key, records[start:end])
-            start, size = end, 0
+    pairs: list[tuple[bytes, bytes]] = []
+    created_us, group, key, size = 0, b"", b"", 0
+    records: list[bytes] = []
+    for each in transactions:
+        if (request := each.request) is None:
+            continue
+        raw, nonce = _encode((each.ts, each.response, each.response_digest)), request.nonce
         size += len(raw)
-    yield _pair(group_key, records[start:])
+        if nonce[:-1] != group or request.created_us != created_us or size > _SHARED_BYTES_MAX:
+            if records:
+                pairs.append((key, _join(records)))
+            created_us, group, size, records = request.created_us, nonce[:-1], len(raw), []
+            key = _group_key(created_us, group)
+        key += nonce[-1:]
+        records.append(raw)
+    if records:
+        pairs.append((key, _join(records)))
+    return pairs
 
 
-def _pair(group_key: bytes, records: list[tuple[int, bytes]]) -> tuple[bytes, bytes]:
-    positions, raws = zip(*records, strict=True)
-    value = raws[0] if len(raws) == 1 else _encode(list(map(msgspec.Raw, raws)))
-    return group_key + bytes(positions), value
+def _join(records: list[bytes]) -> bytes:
+    return records[0] if len(records) == 1 else _encode(list(map(msgspec.Raw, records)))
+
+
+def split_request_key(key: bytes) -> tuple[int, bytes, bytes]:
+    """Return the creation time, the key of the group and the positions in a key of the table."""
+    return int.from_bytes(key[1:9], "big"), key[:_GROUP_KEY_BYTES], key[_GROUP_KEY_BYTES:]
+
+
+def group_pairs(reader: Reader, group_key: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the stored pairs of one group. Usually there are none."""
+    end = group_key + b"\xff\xff"
+    return list(reader.scan(group_key, end)) if reader.first(group_key, end) else []
 
 
 def _group_key(created_us: int, nonce: bytes) -> bytes:
@@ -145,8 +154,7 @@ class RequestTable:
         """Return the record of a request, or None. Raises `Malformed` if it is corrupt."""
         group = request.created_us, request.nonce[:-1]
         if group != self._group:
-            start = _group_key(*group)
-            self._group, self._pairs = group, list(self._reader.scan(start, start + b"\xff\xff"))
+            self._group, self._pairs = group, group_pairs(self._reader, _group_key(*group))
         for key, raw in self._pairs:
             positions = key[_GROUP_KEY_BYTES:]
             if request.nonce[-1] in positions:

@@ -13,8 +13,10 @@ Note: `ConflictWindow` has a size limit. Effects whose base is older than the wi
 validated and must be evaluated again (safety rule 3).
 """
 
+from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
 from itertools import chain, takewhile
 
 from sortedcontainers import SortedList
@@ -36,6 +38,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.metadata import StateMetadata
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
+RECENT_KEYS_MAX = 2048
 _PREFIX_OVERHEAD_BYTES = 150  # An upper bound on the object and container overhead.
 
 # Maps a key to its latest write: the key, and the value or None if deleted.
@@ -57,7 +60,7 @@ class Overlay:
         self.window = ConflictWindow(applied.applied[1])
         self.dead_ranges = DeadRanges()
         self._pairs: _Pairs = {}
-        self._keys: SortedList[bytes] = SortedList()  # The keys of `_pairs`, sorted.
+        self._keys = _SortedKeys()  # The keys of `_pairs`.
         self._requests: dict[RequestId, Transaction] = {}
         self._entries: deque[tuple[int, Transaction]] = deque()
         self._staged_count = 0  # The writes of the next transaction that `stage` has added.
@@ -97,7 +100,7 @@ class Overlay:
             pairs[key] = pair
             if raw is not None:  # Removing an old version cannot cause a conflict.
                 prefixes.append(key[:-SUFFIX_BYTES])
-        self._keys.update(new_keys)
+        self._keys.add(new_keys)
         self.dead_ranges.written(prefixes)
         self._staged_prefixes += prefixes
         self._staged_count += len(writes)
@@ -138,13 +141,8 @@ class Overlay:
                     removed.append(key)
             if transaction.request is not None:
                 del self._requests[transaction.request]
-        if len(pairs) < 4 * len(removed):  # Copying a key is much cheaper than removing one.
-            kept = list(filter(pairs.__contains__, self._keys))
-            self._keys.clear()
-            self._keys.update(kept)
-        else:
-            for key in removed:
-                self._keys.remove(key)
+        if removed:
+            self._keys.remove(removed, pairs)
 
     def over(self, reader: Reader) -> "TipReader":
         """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
@@ -160,10 +158,55 @@ class Overlay:
         return len(self._entries)
 
 
+class _SortedKeys:
+    """A sorted set of keys. New keys stay in a plain list, which is much cheaper while it is short.
+
+    They move to a `SortedList` when there are many.
+    """
+
+    def __init__(self) -> None:
+        self._recent: list[bytes] = []
+        self._older: SortedList[bytes] = SortedList()
+        self._has_older = False
+
+    def add(self, keys: Iterable[bytes]) -> None:
+        """Add keys that are not in the set."""
+        for key in keys:
+            insort(self._recent, key)
+        if len(self._recent) > RECENT_KEYS_MAX:
+            self._older.update(self._recent)
+            self._recent, self._has_older = [], True
+
+    def remove(self, removed: Sequence[bytes], kept: _Pairs) -> None:
+        """Remove keys. `kept` holds all the others."""
+        self._recent = list(filter(kept.__contains__, self._recent))
+        if not self._has_older:
+            return
+        if len(kept) < 4 * len(removed):  # Copying a key is much cheaper than removing one.
+            self._older = SortedList(filter(kept.__contains__, self._older))
+        else:
+            for key in removed:
+                self._older.discard(key)
+        self._has_older = bool(self._older)
+
+    def between(self, start: bytes, end: bytes | None, *, reverse: bool) -> Iterator[bytes] | None:
+        """Return the keys in [start, end), or None if there are certainly none."""
+        recent = self._recent
+        first = bisect_left(recent, start)
+        last = len(recent) if end is None else bisect_left(recent, end, first)
+        found = recent[first:last]
+        if reverse:
+            found.reverse()
+        if not self._has_older:
+            return iter(found) if found else None
+        older: Iterator[bytes] = self._older.irange(start, end, (True, False), reverse)
+        return merge(older, found, reverse=reverse) if found else older
+
+
 class TipReader:
     """A `Reader` that merges the applied state with the overlay."""
 
-    def __init__(self, base: Reader, pairs: _Pairs, keys: "SortedList[bytes]") -> None:
+    def __init__(self, base: Reader, pairs: _Pairs, keys: _SortedKeys) -> None:
         self._base, self._pairs, self._keys = base, pairs, keys
 
     def get(self, key: bytes) -> bytes | None:
@@ -171,7 +214,8 @@ class TipReader:
         return self._base.get(key) if found is None else found[1]
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        if next(self._keys.irange(start, end, (True, False)), None) is None:
+        overlay_keys = self._keys.between(start, end, reverse=False)
+        if overlay_keys is None or next(overlay_keys, None) is None:
             return self._base.first(start, end)
         return next(self.scan(start, end), None)
 
@@ -180,9 +224,8 @@ class TipReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield pairs with start <= key < end, descending if `reverse`."""
         stored = self._base.scan(start, end, reverse=reverse)
-        overlay_keys = self._keys.irange(start, end, (True, False), reverse)
-        first = next(overlay_keys, None)
-        if first is None:
+        overlay_keys = self._keys.between(start, end, reverse=reverse)
+        if overlay_keys is None or (first := next(overlay_keys, None)) is None:
             return stored
         return self._merged(stored, first, overlay_keys, reverse=reverse)
 

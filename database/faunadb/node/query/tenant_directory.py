@@ -4,7 +4,7 @@ A tenant decides only how a request is scheduled and limited, never what it may 
 cached until a database or a key changes.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from zlib import crc32
 
 from faunadb.cache import SizedCache, text_bytes
@@ -33,12 +33,15 @@ class TenantDirectory:
         self._kv = kv
         self._tenants = SizedCache[Caller, Tenant](CACHED_BYTES_MAX)
 
-    def find(self, caller: Caller, ts: int) -> Tenant:
-        """Return the tenant of `caller` as of `ts` microseconds, or `UNVERIFIED`."""
+    def find(self, caller: Caller, last_ts: Callable[[], int]) -> Tenant:
+        """Return the tenant of `caller`, or `UNVERIFIED`.
+
+        `last_ts` brings the store up to date and returns its time. A known caller does not need it.
+        """
         tenant = self._tenants.get(caller)
         if tenant is None:
             try:
-                tenant = self._resolve(caller, ts)
+                tenant = self._resolve(caller, last_ts())
             except Unauthorized:
                 return UNVERIFIED
             payload = b"" if caller.claim is None else caller.claim.payload
@@ -47,10 +50,8 @@ class TenantDirectory:
         return tenant
 
     def applied(self, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
-        """Forget all tenants if a transaction wrote a database or a key."""
-        if self._tenants and any(
-            key[keys.SCOPE_HEAD_BYTES : keys.HEAD_BYTES] in _WATCHED for key, _ in writes
-        ):
+        """Forget all tenants if transactions wrote a database or a key."""
+        if self._tenants and not _WATCHED.isdisjoint([key[keys.OWNER] for key, _ in writes]):
             self._tenants.clear()
 
     def _resolve(self, caller: Caller, ts: int) -> Tenant:

@@ -189,6 +189,7 @@ class Router:
         self._arrived: list[_Pending] = []  # queries that are not classified yet
         self._writes: list[int] = []  # calls that go to the leader at the end of this batch
         self._reads: list[int] = []  # calls that need a read point at the end of this batch
+        self._bounded_reads: list[int] = []  # calls that may do without one
         self._read_batches: dict[int, _ReadBatch] = {}
         self.stale_reads = StaleReads()
 
@@ -199,7 +200,7 @@ class Router:
     @property
     def has_backlog(self) -> bool:
         """Whether queries are waiting for `flush_batch`."""
-        return bool(self._arrived or self._writes or self._reads)
+        return bool(self._arrived or self._writes or self._reads or self._bounded_reads)
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a query, and call `reply` exactly once with its outcome.
@@ -221,10 +222,15 @@ class Router:
 
     def flush_batch(self) -> None:
         """Route the queries of the current batch, and request one read point for its reads."""
-        self.route()
+        if self._arrived or self._writes:
+            self.route()
+        if self._bounded_reads:
+            reads, self._bounded_reads = self._bounded_reads, []
+            unproven = self._serve_stale(reads)
+            self._reads += unproven
         if self._reads:
             reads, self._reads = self._reads, []
-            self._request_read_points(self._serve_stale(reads))
+            self._request_read_points(reads)
         stale_reads = self.stale_reads
         if stale_reads.is_renewing and stale_reads.is_renewal_due(self._clock.monotonic_s()):
             self._request_timestamps([], count=1, highest=0)
@@ -253,14 +259,10 @@ class Router:
     def _serve_stale(self, reads: list[int]) -> list[int]:
         """Evaluate the reads whose staleness bound can be proven, and return the others."""
         pending = [self._pending[call] for call in reads if call in self._pending]
-        if not any(each.query.max_staleness_ms for each in pending):
-            return reads
         (index, last_ts), now_s = self._local.stored, self._clock.monotonic_s()
         proven, others = [], []
         for each in pending:
-            ts = None
-            if each.query.max_staleness_ms:
-                ts = self.stale_reads.timestamp(each.query, now_s, index, last_ts)
+            ts = self.stale_reads.timestamp(each.query, now_s, index, last_ts)
             if ts is None:
                 others.append(each.call)
             else:
@@ -356,7 +358,13 @@ class Router:
             self._finish(call, _unanswered_error(pending, now, "This member has left the cluster."))
 
     def _dispatch(self, call: int) -> None:
-        (self._reads if self._pending[call].read_only else self._writes).append(call)
+        pending = self._pending[call]
+        if not pending.read_only:
+            self._writes.append(call)
+        elif pending.query.max_staleness_ms:
+            self._bounded_reads.append(call)
+        else:
+            self._reads.append(call)
 
     def _send_writes(self, writes: list[_Pending]) -> None:
         leader = self._local.leader

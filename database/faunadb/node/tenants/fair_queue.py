@@ -27,10 +27,10 @@ class FairQueue(Generic[T]):
 
     def __init__(self) -> None:
         self._top = _Node[T]()
-        self._count = 0
+        self.count = 0
 
     def __len__(self) -> int:
-        return self._count
+        return self.count
 
     def push(self, path: TenantPath, item: T, *, first: bool = False) -> None:
         """Queue an item behind the tenant's other items or, with `first`, before them."""
@@ -44,7 +44,7 @@ class FairQueue(Generic[T]):
             node.items.appendleft(item)
         else:
             node.items.append(item)
-        self._count += 1
+        self.count += 1
 
     def pop(self) -> tuple[TenantPath, T]:
         """Remove and return the next item and its tenant. The queue must not be empty."""
@@ -58,7 +58,7 @@ class FairQueue(Generic[T]):
                 trail.append((node, name))
                 node = child
         item = node.items.popleft()
-        self._count -= 1
+        self.count -= 1
         for parent, name in reversed(trail):
             if node.items or node.children:
                 break

@@ -36,6 +36,7 @@ HASH_BYTES = 16
 TS_MAX = 2**64 - 1
 SCOPE_HEAD_BYTES = 5  # Key type and scope.
 HEAD_BYTES = 9  # Key type, scope, and collection or index.
+OWNER = slice(SCOPE_HEAD_BYTES, HEAD_BYTES)  # The collection or index in a key.
 TERMS_HEAD_BYTES = 25  # The head plus the hash of the terms.
 # The key limit minus the head, the terms hash, the values hash, the document ID and the timestamp.
 VALUES_PREFIX_BYTES = KEY_BYTES_MAX - HEAD_BYTES - HASH_BYTES - HASH_BYTES - ID_BYTES - SUFFIX_BYTES

@@ -73,6 +73,23 @@ def test_non_urgent_frame_is_sent_with_the_next_urgent_one() -> None:
     run(scenario())
 
 
+def test_end_of_batch_writes_urgent_frames_at_once() -> None:
+    async def scenario() -> None:
+        channel, transport = open_channel()
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        channel.flush_urgent()
+        assert [] == transport.writes
+        channel.send(FrameType.MESSAGE, b"entries")
+        channel.flush_urgent()
+        assert [DEFERRED + URGENT] == transport.writes
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        await run_loop_iterations()
+
+        assert 1 == len(transport.writes)
+
+    run(scenario())
+
+
 def test_non_urgent_frame_is_sent_alone_after_a_delay() -> None:
     """If it was already sent with an urgent frame, the timer causes no further write."""
 

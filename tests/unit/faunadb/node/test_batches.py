@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from faunadb.api.auth.header import Authenticator
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import (
     BATCH_FEATURE_LEVEL,
@@ -247,6 +248,17 @@ def test_reads_of_a_batch_share_one_reader(one: Host, monkeypatch: pytest.Monkey
 
     assert [0] * 10 == [value(outcome) for outcome in only(submitted)]
     assert 1 == len(opened)
+
+
+def test_writes_with_a_key_cause_no_store_commit_of_their_own(one: Host) -> None:
+    secret = one.data("Key.create({role: 'server'}).secret")
+    caller = Authenticator("root").caller(f"Bearer {secret}")
+    one.data("A.create({}).id", caller=caller)
+    before = one.state.stored
+    for _ in range(3):
+        one.data("A.create({}).id", caller=caller)
+
+    assert before == one.state.stored
 
 
 def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:

@@ -1,5 +1,7 @@
 """Tests for the overlay that forms the tip: the applied state plus all later log entries."""
 
+from unittest import mock
+
 import msgspec
 import pytest
 from hypothesis import given, settings
@@ -17,7 +19,7 @@ from faunadb.model.codec import (
 )
 from faunadb.store.effects import Effects, ReadSet, conflicts
 from faunadb.store.idempotency import RequestTable
-from faunadb.store.overlay import ConflictWindow, Overlay
+from faunadb.store.overlay import RECENT_KEYS_MAX, ConflictWindow, Overlay
 from support.store import StoreHarness, collection, delete_document, put_document
 
 COLL = collection(("by_n", [], ["n"]))
@@ -29,16 +31,18 @@ small_keys = st.sampled_from([bytes((97 + number,)) + b"12345678" for number in 
 @given(
     st.lists(st.tuples(st.integers(1, 4), st.one_of(st.none(), st.integers(0, 3))), max_size=8),
     st.lists(st.integers(1, 3), max_size=4),
+    st.sampled_from([0, 3, 7, RECENT_KEYS_MAX]),
 )
 def test_tip_is_independent_of_apply_progress(
-    operations: list[tuple[int, int | None]], batches: list[int]
+    operations: list[tuple[int, int | None]], batches: list[int], recent_keys_max: int
 ) -> None:
     harness = StoreHarness()
-    for doc_id, number in operations:
-        if number is None:
-            harness.run(delete_document(COLL, doc_id), apply=False)
-        else:
-            harness.run(put_document(COLL, doc_id, {"n": number}), apply=False)
+    with mock.patch("faunadb.store.overlay.RECENT_KEYS_MAX", recent_keys_max):
+        for doc_id, number in operations:
+            if number is None:
+                harness.run(delete_document(COLL, doc_id), apply=False)
+            else:
+                harness.run(put_document(COLL, doc_id, {"n": number}), apply=False)
     snapshots = []
     for batch in [*batches, None]:
         with harness.kv.read() as reader:
@@ -48,6 +52,7 @@ def test_tip_is_independent_of_apply_progress(
                 snapshots.append(sorted(pairs))
                 assert sorted(pairs, reverse=reverse) == pairs
             assert all(value == tip.get(key) for key, value in pairs)
+            assert all(pair == tip.first(pair[0], b"j") for pair in pairs)
             assert tip.get(b"dx") is None
             assert pairs[:1] == list(tip.scan(pairs[0][0], None))[:1] if pairs else True
         harness.apply(batch)
