@@ -106,7 +106,7 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
     (Date(2), None)
     """
     fields = [(f"f{n}", Any, msgspec.field(default=None, name=key)) for n, key in enumerate(names)]
-    selected = msgspec.defstruct("Selected", fields, gc=False)  # type: ignore[arg-type]
+    selected = msgspec.defstruct("Selected", fields, gc=False)
     decode = msgspec.msgpack.Decoder(selected, ext_hook=_from_ext_resolved).decode
     as_tuple = msgspec.structs.astuple
 
