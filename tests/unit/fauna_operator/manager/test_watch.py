@@ -159,7 +159,7 @@ def test_child_resources_are_watched_with_label_selector(tmp_path: Path) -> None
             return server.selectors
 
     selectors = asyncio.run(main())
-    children = {"pods", "persistentvolumeclaims", "jobs"}
+    children = {"pods", "persistentvolumeclaims", "jobs", "secrets"}
     expected = {
         path: {"fauna.dev/cluster" if path.rpartition("/")[2] in children else ""}
         for path in STREAMS
