@@ -626,6 +626,8 @@ class Member:
     def _run_background_step(self) -> None:
         """Take a step. This happens periodically, and whenever the previous step has committed."""
         if self.leadership is not None and not self.core.transferring_to:
+            self.state.start_flush()  # an index build compares the stored size with the quota
+            self.leadership.end_view()
             self.leadership.run_background_step()
 
     def _report_rate_usage(self) -> None:

@@ -14,6 +14,7 @@ from faunadb.errors import (
 )
 from faunadb.model.codec import RequestId
 from faunadb.node.query.request import Caller
+from faunadb.store.index_backfill import STEP_ENTRIES_MAX
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.usage import used_bytes
@@ -153,7 +154,7 @@ def test_usage_equals_the_stored_pairs_and_falls_when_history_expires(one: Host)
 def test_index_build_fails_over_quota(one: Host) -> None:
     admin = create_tenant(one, "t")
     one.data("Collection.create({name: 'A'})", caller=admin)
-    for _ in range(15):
+    for _ in range(STEP_ENTRIES_MAX // 20 + 5):  # more than one step of the build
         one.data("Array.sequence(0, 20).forEach(n => A.create({n: n}))", caller=admin)
     set_limits(one, f"{{storage_bytes: {usage(one) + 3000}}}")
     outcomes = one.submit(
