@@ -103,6 +103,7 @@ class AppliedState:
         self._clock, self._process = clock, process
         self._hashes: dict[Index, bytes] = {}
         self._new_hashes: list[tuple[Index, bytes]] = []
+        self.transactions_total = 0  # stored since this process started
         self._ids: IdSource | None = None
         self._unflushed: list[Entry] = []
         self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
@@ -234,6 +235,7 @@ class AppliedState:
                 self._new_hashes.append((Index(outcome.index), outcome.state_hash))
                 if len(self._hashes) > HASHES_KEPT_MAX:
                     del self._hashes[next(iter(self._hashes))]
+        self.transactions_total += len(transactions)
         writes = [pair for transaction in transactions for pair in transaction.writes]
         if changes_schema(writes):
             self._schemas.forget_latest()

@@ -189,6 +189,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
     yield _gauge("last_index", "Index of the last entry in the Raft log.", core.last.index)
     yield _gauge("commit_index", "Index of the last committed log entry.", core.commit)
+    yield _counter(
+        "transactions_applied",
+        "Transactions applied. Several can share one log entry.",
+        running.state.transactions_total,
+    )
     yield _gauge("applied_index", "Index of the last applied log entry.", member.state.applied)
     yield _gauge(
         "uncommitted_bytes",
