@@ -84,7 +84,7 @@ def generate_options(seed: int) -> Options:
         value = rng.uniform(low, high)
         return value if rng.random() < probability else 0.0
 
-    return Options(
+    options = Options(
         voters=rng.choice([1, 3, 3, 3, 3, 5]),
         learner=rng.random() < 0.3,
         fault_phase_s=rng.uniform(5, 9),
@@ -111,7 +111,7 @@ def generate_options(seed: int) -> Options:
         log_entries_kept=rng.choice([0, 5, 50]),
         clients=rng.choice([2, 4, 6]),
         think_ms=rng.choice([2, 10, 30]),
-        without_request_id=maybe(0.5, 0.05, 0.9),
+        without_request_id=maybe(0.5, 0.05, 0.5),
         long_queries=maybe(0.4, 0.01, 0.05),
         full_disks=maybe(0.4, 0.3, 1.0),
         bit_rot=maybe(0.4, 0.5, 2.0),
@@ -128,3 +128,6 @@ def generate_options(seed: int) -> Options:
         compactions=maybe(0.5, 0.5, 3.0),
         burst_ms=rng.choice([0, 0, 10, 40]),
     )
+    if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
+        return msgspec.structs.replace(options, clients=8, without_request_id=0.7)
+    return options
