@@ -82,11 +82,13 @@ def rotate_root_secret(
         return bool(status.get("rootSecret", {}).get("loadedGeneration") == stored.generation)
 
     done = wait_with_progress(lambda: kubectl.get(CLUSTER, name), is_loaded, _progress)
-    click.echo(f"{name}: {_progress(done)}")
+    click.echo(
+        f"{name}: {find_condition(done['status'], 'RootSecretReady').get('message', 'done')}"
+    )
 
 
 def _progress(cluster: Object) -> str:
-    condition = find_condition(cluster.get("status") or {}, "RootSecretReady")
+    condition = find_condition(cluster.get("status") or {}, "RootSecretReady", "False")
     return str(condition.get("message", "waiting for the operator"))
 
 

@@ -161,7 +161,7 @@ def test_rotation_under_load_fails_no_request_and_restarts_no_pod(
 
     installed.await_ready()
     generation = float(installed.status()["rootSecret"]["generation"])
-    for pod in before[0]:
+    for pod in (each["metadata"]["name"] for each in installed.pods()):
         loaded = re.findall(
             r"^faunadb_root_secret_generation (.+)", member_metrics(installed, pod), re.MULTILINE
         )
