@@ -176,7 +176,7 @@ def _attempt(headers: Mapping[str, str]) -> int:
     attempt can no longer take effect (safety rule 5, docs/internals/safety.md).
     """
     value = headers.get("x-fauna-request-attempt", "2" if "x-fauna-request-id" in headers else "1")
-    if not value.isascii() or not value.isdigit() or not 1 <= int(value[:9]) <= ATTEMPT_MAX:
+    if not _INTEGER.fullmatch(value) or not 1 <= int(value) <= ATTEMPT_MAX:
         raise _invalid_header("x-fauna-request-attempt", f"Must be between 1 and {ATTEMPT_MAX}.")
     return int(value)
 

@@ -5,11 +5,13 @@ either immediately or later. Except for `/ping`, no handler runs before `Gate` h
 request's secret. Fauna endpoints that are not implemented return 400 `disabled_feature`.
 """
 
+import asyncio
 from collections.abc import Callable
 from copy import copy
 from functools import partial
 from math import ceil
 from time import monotonic
+from typing import TypeVarTuple
 from urllib.parse import parse_qs
 
 import msgspec
@@ -52,6 +54,7 @@ _METHODS = {
     "/environment/1": ("GET",),
 }
 _UNSUPPORTED_PREFIXES = ("/export/1",)
+_INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
 TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
 _SCOPES: dict[str, PingScope] = {
     "all": "all", "write": "write", "global": "write", "read": "read", "local": "read",
@@ -72,6 +75,23 @@ class Request(msgspec.Struct):
 
 
 Respond = Callable[[Response | StreamingResponse], None]
+_Arguments = TypeVarTuple("_Arguments")
+
+
+def _contain(
+    respond: Respond, step: Callable[[*_Arguments], None], *arguments: *_Arguments
+) -> None:
+    """Call `step`. If it raises, report the bug and respond with 500.
+
+    The request would otherwise count as in flight forever. A step can also run in a callback of the
+    member, where an exception terminates the process.
+    """
+    try:
+        step(*arguments)
+    except Exception as error:  # noqa: BLE001 - must not affect other requests
+        context = {"message": "cannot handle a client's request", "exception": error}
+        asyncio.get_running_loop().call_exception_handler(context)
+        respond(protocol_error(500, "internal_error", _INTERNAL_ERROR))
 
 
 class Routes:
@@ -102,7 +122,7 @@ class Routes:
         }  # fmt: skip
 
     def handle(self, request: Request, respond: Respond) -> None:
-        """Handle `request` and call `respond` once. No client input can make this raise."""
+        """Handle `request` and call `respond`, a second time only if the first call raises."""
         path, _, query_string = request.target.partition("?")
         if (refusal := self._browsers.refusal(request.headers)) is not None:
             respond(refusal)
@@ -113,16 +133,16 @@ class Routes:
         origin = request.headers.get("origin")
         send = respond if origin is None else lambda a: respond(with_cors_headers(a, origin))
         if request.caller is not None or path == "/ping":
-            self._route(path, query_string, request, send)
+            _contain(send, self._route, path, query_string, request, send)
             return
 
         def on_result(caller: Caller | FaunaError) -> None:
             request.caller = caller
             if isinstance(caller, Caller) and request.on_authenticated is not None:
                 request.on_authenticated()
-            self._route(path, query_string, request, send)
+            _contain(send, self._route, path, query_string, request, send)
 
-        self.gate.authenticate(request.headers.get("authorization"), on_result)
+        _contain(send, self.gate.authenticate, request.headers.get("authorization"), on_result)
 
     def is_revoked(self, request: Request) -> bool:
         """Return whether `request` was accepted with a root secret that is no longer valid."""

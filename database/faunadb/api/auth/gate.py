@@ -91,7 +91,11 @@ class Gate:
                 self.pending -= 1
                 done(result)
 
-            self._verify(authorization, self._probes.submit, on_result)
+            try:
+                self._verify(authorization, self._probes.submit, on_result)
+            except Exception:
+                self.pending -= 1
+                raise
 
     def _verify(
         self, authorization: str, submit: Callable[[Query, Reply], object], done: AuthCallback

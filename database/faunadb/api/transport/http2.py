@@ -44,6 +44,9 @@ _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to
 _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
 
 _Fields = tuple[tuple[bytes, bytes], ...]
+# Replaces a request once its response has begun. The client decides how long the stream then stays
+# open, and the request's memory is no longer counted.
+_NO_REQUEST = Request("", "", {}, b"")
 
 
 class InvalidUpgradeSettings(Exception):
@@ -115,6 +118,7 @@ class Http2:
         self._blocked: set[int] = set()  # those that wait for the client's window
         self._output: list[bytes] = []  # frames for the next write
         self._unsent_bytes = 0  # of response bodies that wait for the client's window
+        self._backlog_bytes = 0  # of frames that wait for the socket, as of the last `_write`
         self._in_flight = self._resets = self._last_stream_id = self._blocks_reported = 0
         self._open_block: tuple[int, float] = (0, 0.0)  # its number, and when `expire` first saw it
         self._closed = self._goaway_sent = False
@@ -340,7 +344,7 @@ class Http2:
     # ------------------------------------------------------------ output
 
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
-        request = stream.request
+        request, stream.request = stream.request, _NO_REQUEST
         if self._state.wants_reconnect(self._connected_s):
             self._ask_to_reconnect()
         if self._closed:
@@ -369,6 +373,7 @@ class Http2:
             streaming.stream.lost()
             return
         trace = b"traceparent", response_traceparent(stream.request.headers.get("traceparent"))
+        stream.request = _NO_REQUEST
         fields = (*_fields(streaming.status, streaming.headers), trace)
         with suppress(ngh2.NGH2Error):
             self._session.send_response(stream_id, fields)
@@ -444,20 +449,31 @@ class Http2:
             self._progress_s = self._state.now_s()
         has_grown = unsent_bytes > self._unsent_bytes
         self._count_unsent(unsent_bytes)
+        if has_grown and self._has_too_much_unsent():
+            self._close(ErrorCode.ENHANCE_YOUR_CALM)
+
+    def _has_too_much_unsent(self) -> bool:
         limits, too_many = self._limits, self._intake.has_too_much_unsent
         limit_bytes = limits.header_bytes_max if too_many else limits.responses_bytes_max
-        if has_grown and unsent_bytes > limit_bytes:
-            self._close(ErrorCode.ENHANCE_YOUR_CALM)
+        return self._unsent_bytes + self._backlog_bytes > limit_bytes
 
     def _count_unsent(self, unsent_bytes: int) -> None:
         self._intake.count_unsent(unsent_bytes - self._unsent_bytes)
         self._unsent_bytes = unsent_bytes
 
     def _write(self) -> None:
+        """Write the output unless it is held, and account for what the socket has not accepted."""
         if self._output and not self._holding:
             data, self._output = b"".join(self._output), []
             if not self._transport.is_closing():
                 self._transport.write(data)
+        backlog_bytes = self._transport.get_write_buffer_size() + sum(map(len, self._output))
+        if more_bytes := backlog_bytes - self._backlog_bytes:
+            self._intake.count_unsent(more_bytes)
+            self._backlog_bytes = backlog_bytes
+            if more_bytes > 0 and self._has_too_much_unsent():
+                self._closed = True
+                self._transport.abort()  # closing would keep the backlog
 
     def _ask_to_reconnect(self) -> None:
         """Hold back all output for `_HOLD_S`, and then send GOAWAY ahead of it.
@@ -526,6 +542,7 @@ class Http2:
 
     def resume(self) -> None:
         self._paused = False
+        self._schedule_flush()  # updates `_backlog_bytes`
         for producer in list(self._producers.values()):
             producer.drained()
         self._intake.release(self)
@@ -559,6 +576,8 @@ class Http2:
         for stream_id in list(self._streams):
             self._remove_stream(stream_id)
         self._count_unsent(0)
+        self._intake.count_unsent(-self._backlog_bytes)
+        self._backlog_bytes = 0
         self._output.clear()
         with suppress(ngh2.NGH2Error):
             self._session.terminate_connection()  # frees the bodies while queries are still running

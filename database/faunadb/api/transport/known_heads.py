@@ -66,6 +66,7 @@ class KnownHeads:
         text, headers = "".join(shape), request.headers
         # A repeated header, a folded one or an empty first line would make the counts differ.
         is_plain = text.count("\n") == text.count("\r\n") == 1 + len(headers) - len(varying)
+        is_plain = is_plain and text.startswith(request.method)  # not blank lines before the head
         if not is_plain or request.method == "CONNECT" or not _NEED_PARSER.isdisjoint(headers):
             return
         if "content-length" in headers and "content-length" not in varying:

@@ -58,10 +58,14 @@ class ServerState:
             respond(self.too_many)
             return
         self.requests_in_flight += 1
-        began_s, source, key = self.now_s(), request.source, id(request)
+        began_s, source, key, is_done = self.now_s(), request.source, id(request), False
         self._in_flight[key] = request
 
         def done(response: Response | StreamingResponse) -> None:
+            nonlocal is_done
+            if is_done:
+                return
+            is_done = True
             self.requests_in_flight -= 1
             self._in_flight.pop(key, None)
             self.internal_errors_total += response.status == 500

@@ -52,7 +52,7 @@ def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
     """Parse a JWT payload. Return None if it is malformed or lacks a required claim."""
     try:
         return msgspec.json.decode(payload, type=JwtClaims)
-    except (msgspec.MsgspecError, RecursionError):
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
 
 
@@ -108,7 +108,7 @@ def jwt_payload(claim: SecretClaim | None) -> dict[str, Any] | None:
         return None
     try:
         payload = _to_fql_value(msgspec.json.decode(claim.payload), 0)
-    except (msgspec.MsgspecError, RecursionError):
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
     return payload if isinstance(payload, dict) else None
 
