@@ -123,6 +123,8 @@ class AdminServer:
             return _error("method_not_allowed", "method not allowed")
         except web.HTTPNotFound:
             return _error("not_found", "not found")
+        except ConnectionError:  # the client has abandoned a download, so nobody receives this
+            return _error("invalid_request", "the connection was closed")
 
     def _authorize(self, request: web.Request) -> None:
         if request.path in _ANONYMOUS:

@@ -337,6 +337,32 @@ async def test_snapshot_download_can_be_resumed(admin: AdminFixture) -> None:
     assert 400 == status
 
 
+async def test_aborted_download_logs_no_error(
+    admin: AdminFixture, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ended = asyncio.Event()
+
+    async def endless() -> AsyncGenerator[bytes, None]:
+        while True:
+            yield bytes(65_536)
+            await asyncio.sleep(0)
+
+    async def snapshot(*_: object, **__: object) -> SnapshotStream:
+        return SnapshotStream("ab" * 32, 3, 7, 2, "cd" * 16, 2**40, endless(), ended.set)
+
+    monkeypatch.setattr(admin.administration, "snapshot", snapshot)
+    tls = client_context(admin._folder / "ours/operator")
+    async with (
+        aiohttp.ClientSession() as session,
+        session.get(f"{admin.url}/snapshot", ssl=tls, server_hostname="localhost") as response,
+    ):
+        await response.content.readexactly(100_000)
+    await asyncio.wait_for(ended.wait(), 60)
+    await admin.call("GET", "/livez")
+
+    assert [] == [record for record in caplog.records if record.exc_info]
+
+
 async def test_fresh_snapshot_parameter_is_validated(admin: AdminFixture) -> None:
     """Only `fresh=true` is accepted, and it cannot be combined with a digest."""
     assert 200 == (await admin.call("GET", "/snapshot?fresh=true"))[0]
