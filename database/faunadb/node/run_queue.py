@@ -10,16 +10,21 @@ Note: anything can happen while work waits, including the loss of leadership. Wo
 preconditions when it runs.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
 
-from faunadb.node.tenants.fair_queue import FairQueue
+from faunadb.node.tenants.fair_queue import QUANTUM_S, FairQueue
 from faunadb.node.tenants.tenant import TenantPath
 
 SLICE_S = 0.01
 Work = Callable[[], None]
 T = TypeVar("T")
+
+
+class _Turn(list[T]):
+    """Items of one tenant that have waited in the queue, and whose turn has come."""
 
 
 class RunQueue:
@@ -57,13 +62,15 @@ class RunQueue:
     ) -> Iterator[T]:
         """Yield the items that the caller may process now. The caller must take them all.
 
-        The others wait for their tenant's turn, and are then passed to `resume` one at a time.
+        The others wait in one group for each tenant, which is passed to `resume` in its turn.
         """
         now_s, outer_until_s, count = self._now_s, self._until_s, 0
-        is_continuation = outer_until_s is not None and len(items) == 1
+        is_continuation = outer_until_s is not None and (len(items) == 1 or type(items) is _Turn)
         if is_continuation or not self._waiting.count:
             started_s = at_s = now_s()
             until_s = self._until_s = outer_until_s or started_s + self._left_s
+            if is_continuation:
+                until_s = min(until_s, started_s + QUANTUM_S)
             try:
                 while count < len(items) and at_s < until_s:
                     yield items[count]
@@ -72,8 +79,12 @@ class RunQueue:
                 self._until_s = outer_until_s
             if outer_until_s is None:
                 self._left_s -= at_s - started_s
-        for item in items[count:]:
-            self._waiting.push(tenant_of(item), partial(resume, [item]), first=is_continuation)
+        if count < len(items):
+            turns: defaultdict[TenantPath, _Turn[T]] = defaultdict(_Turn)
+            for item in items[count:]:
+                turns[tenant_of(item)].append(item)
+            for tenant, turn in turns.items():
+                self._waiting.push(tenant, partial(resume, turn), first=is_continuation)
 
     def defer(self, work: Work, tenant: TenantPath = ()) -> None:
         """Queue `work` without running it."""

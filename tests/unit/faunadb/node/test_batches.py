@@ -263,10 +263,11 @@ def test_writes_with_a_key_cause_no_store_commit_of_their_own(one: Host) -> None
 
 def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
     """The tenant with one item does not wait for all the items of the other."""
-    now_s, done = [0.0], list[str]()
+    now_s, done, group_sizes = [0.0], list[str](), list[int]()
     queue = RunQueue(lambda: now_s[0])
 
     def process(items: Sequence[str]) -> None:
+        group_sizes.append(len(items))
         for item in queue.in_slice(items, lambda name: (ord(name),), process):
             now_s[0] += SLICE_S * 0.3
             done.append(item)
@@ -278,6 +279,7 @@ def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
     while queue:
         queue.next_slice()
     assert 21 == len(done)
+    assert [21, 16, 1, 14] == group_sizes[:4]
 
 
 def test_large_response_is_sent_alone() -> None:
