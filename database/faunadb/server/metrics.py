@@ -98,6 +98,7 @@ class _Collector:
         )
         if self._running is not None:
             yield from _member_metrics(self._running)
+            yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
             yield from _tenant_metrics(self._running)
 
@@ -239,6 +240,9 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "1 while this member is taking a snapshot.",
         running.snapshots.policy.is_taking,
     )
+
+
+def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
     )
