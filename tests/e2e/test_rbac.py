@@ -155,7 +155,7 @@ def retry_an_automatic_restore(env: BackupEnv) -> None:
     api.merge(env.path("faunaclusters", "copy"), {"spec": {"backup": backup}})
     env.cluster.kubectl("delete", "pvc,pod", "-l", "fauna.dev/cluster=copy", *where, "--wait=false")
     automatic = f"{env.path('faunarestores')}?labelSelector=fauna.dev/component=auto-restore"
-    [first] = wait_for("a restore", lambda: api.items(automatic), seconds_max=TIMEOUT_S)
+    [first] = wait_for("a restore", lambda: api.items(automatic) or None, seconds_max=TIMEOUT_S)
     name, uid = first["metadata"]["name"], first["metadata"]["uid"]
     Restores(env.database).await_phase(name, "Failed")
     long_ago = {"status": {"completedAt": "2020-01-01T00:00:00Z"}}
