@@ -138,7 +138,7 @@ def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> Non
     commit(database, 'Mark.create({id: "2"}).id')
     wait_for(
         "the archive of the new incarnation",
-        lambda: env.segments(before + 1),
+        lambda: env.segments(before + 1) or None,
         seconds_max=TIMEOUT_S,
         every=POLL_INTERVAL_S,
     )

@@ -111,7 +111,7 @@ class Cluster:
         accounts = f"/api/v1/namespaces/{name}/serviceaccounts?fieldSelector=metadata.name=default"
         wait_for(
             f"the service account of {name}",
-            lambda: self.api.items(accounts),
+            lambda: self.api.items(accounts) or None,
             seconds_max=READY_SECONDS_MAX,
         )
 
