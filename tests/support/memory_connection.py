@@ -82,3 +82,4 @@ async def memory_server(
         raise AssertionError(errors[0]["message"]) from errors[0].get("exception")
     held = state.bodies_bytes, state.body_shares.used, state.input.anonymous_bytes
     assert (0, 0, 0, 0, 0) == (*held, state.unsent_bytes, state.requests_in_flight)
+    assert 0 == state.streams.backlogs.used

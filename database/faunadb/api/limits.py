@@ -28,7 +28,8 @@ class Limits:
     upload_bytes_per_s_min: int = 4096  # at this rate, an authenticated body may take longer
     write_s: float = 30.0  # time for which a client may stop reading its response
     streams_max: int = 10_000  # open event streams; Fauna allows 50,000 on a multi-core node
-    stream_changes_max: int = 4096  # queued changes per stream, about 32 KiB
+    stream_changes_max: int = 4096  # queued changes per stream
+    streams_changes_max: int = 2_000_000  # queued changes of all streams, at 24 bytes each
     stream_status_s: float = 300.0  # an idle stream sends a status event this often
     jwks_allowed: tuple[str, ...] = ()  # hosts and networks besides public addresses
     linger_s: float = 2.0  # time for which a rejected upload is read and discarded

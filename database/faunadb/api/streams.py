@@ -8,8 +8,8 @@
    reconnects with its cursor.
 
 A stream buffers no events. While the client is not reading, only the positions of changes are
-queued, and the stream fails if there are more than `stream_changes_max`. All streams share the
-event loop in short time slices.
+queued. The stream fails if there are more than `stream_changes_max`, or if its tenant exceeds its
+share of `streams_changes_max`. All streams share the event loop in short time slices.
 
 Note: the first status event carries the stream's start position, not the member's current one.
 Drivers resume from the cursor of the last event, so a later position would skip the replay after an
@@ -18,9 +18,10 @@ early disconnect.
 
 import asyncio
 import secrets
-from collections import deque
+import struct
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
+from itertools import starmap
 from time import monotonic
 from typing import Protocol
 
@@ -54,6 +55,7 @@ _NO_STATS = (
     b'"rate_limits_hit":[]}'
 )
 _encode = msgspec.json.Encoder().encode
+_CHANGE = struct.Struct("<3Q")  # a queued `Change`
 
 
 class Sink(Protocol):
@@ -108,6 +110,9 @@ class Streams:
         self._loop = asyncio.get_running_loop()
         self._open: dict[Stream, tuple[TenantPath, int]] = {}  # with its tenant and its weight
         self._shares = Shares(limits.streams_max)  # includes the streams that are being opened
+        self.backlogs = Shares(limits.streams_changes_max)
+        self._notified: Sequence[Change] = ()  # the last argument of `pack`
+        self._packed: dict[bool, bytes] = {}  # its results, by `by_id`
         self._ready: set[Stream] = set()
         self._turns = FairQueue[Stream]()  # the ready streams, and some that have been removed
         self._scheduled = self._stopping = False
@@ -150,7 +155,7 @@ class Streams:
                 respond(feed_response(outcome))
                 return
             opened = msgspec.msgpack.decode(outcome.data, type=OpenedStream)
-            stream = Stream(self, query, opened, is_revoked)
+            stream = Stream(self, query, opened, is_revoked, share[0])
             self._open[stream] = share
             self._shares.take(*share)
             self.database.watch(stream.key_range, stream)
@@ -164,6 +169,15 @@ class Streams:
         if isinstance(error, TooManyPending):
             return StreamingResponse(_AbortedStream())
         return feed_response(error)
+
+    def pack(self, changes: Sequence[Change], *, by_id: bool) -> bytes:
+        """Encode a notification for a backlog, once for all the streams that receive it."""
+        if changes is not self._notified:
+            self._notified, self._packed = changes, {}
+        if by_id not in self._packed:
+            ordered = ordered_by_id(changes) if by_id else changes
+            self._packed[by_id] = b"".join(starmap(_CHANGE.pack, ordered))
+        return self._packed[by_id]
 
     def ready(self, stream: "Stream") -> None:
         """Schedule `stream` to advance in an upcoming time slice."""
@@ -237,16 +251,22 @@ class Stream:
     """One event stream. Implements `StreamProducer` and `node.query.subscriptions.Subscriber`."""
 
     def __init__(
-        self, streams: Streams, query: Query, opened: OpenedStream, is_revoked: Callable[[], bool]
+        self,
+        streams: Streams,
+        query: Query,
+        opened: OpenedStream,
+        is_revoked: Callable[[], bool],
+        tenant: TenantPath,
     ) -> None:
         assert query.feed is not None
-        self._is_revoked = is_revoked
+        self._is_revoked, self._tenant = is_revoked, tenant
         self._streams, self._query, self._feed_request = streams, query, query.feed
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
         self._by_id = opened.by_id
-        self._changes: deque[Change] = deque()
+        self._changes = bytearray()  # packed with `_CHANGE`
+        self._has_overflowed = False
         self._replaying = True
         self._replayed = 0
         self._busy = self._ended = self._status_due = False
@@ -272,6 +292,7 @@ class Stream:
         if not self._ended:
             self._ended = True
             self._streams.remove(self)
+            self._discard(len(self._changes) // _CHANGE.size)
             if self._busy and self._cancel is not None:
                 asyncio.get_running_loop().call_soon(self._cancel)
 
@@ -282,11 +303,30 @@ class Stream:
         return self._streams.limits.stream_changes_max
 
     def on_changes(self, changes: Sequence[Change]) -> None:
-        if not self._ended:
-            room = self._streams.limits.stream_changes_max + 1 - len(self._changes)
-            queued = changes[:room]  # one change too many makes the stream fail
-            self._changes.extend(ordered_by_id(queued) if self._by_id else queued)
-            self._streams.ready(self)
+        if self._ended or self._has_overflowed:
+            return
+        streams, count = self._streams, len(changes)
+        fits = len(self._changes) // _CHANGE.size + count <= self.changes_max
+        if fits and streams.backlogs.allows(self._tenant, count):
+            streams.backlogs.take(self._tenant, count)
+            self._changes += streams.pack(changes, by_id=self._by_id)
+        else:
+            self._has_overflowed = True
+        streams.ready(self)
+
+    def _discard(self, count: int) -> None:
+        """Remove the oldest `count` changes from the backlog."""
+        del self._changes[: count * _CHANGE.size]
+        self._streams.backlogs.release(self._tenant, count)
+
+    def _discard_sent(self) -> None:
+        offsets, count = range(0, len(self._changes), _CHANGE.size), 0
+        for offset in offsets:
+            if _CHANGE.unpack_from(self._changes, offset)[:2] > self._position:
+                break
+            count += 1
+        if count:
+            self._discard(count)
 
     def on_state_replaced(self) -> None:
         sink = self._sink
@@ -304,19 +344,17 @@ class Stream:
         if self._is_revoked():
             self._fail(*_PERMISSION_LOSS)
             return
-        if len(self._changes) > self.changes_max:
+        if self._has_overflowed:
             self._fail("stream_overflow", "Too many events to process.")
             return
         if self._busy or sink.full:
             return
-        while self._changes and self._changes[0].position <= self._position:
-            self._changes.popleft()
+        self._discard_sent()
         if self._replaying:
             self._read(REPLAYED_MAX + 1 - self._replayed, None)
         elif self._changes:
-            count = min(CHANGES_AT_ONCE, len(self._changes))
-            changes = tuple([self._changes[n] for n in range(count)])
-            self._read(CHANGES_AT_ONCE, changes)
+            oldest = _CHANGE.iter_unpack(self._changes[: CHANGES_AT_ONCE * _CHANGE.size])
+            self._read(CHANGES_AT_ONCE, tuple(map(Change._make, oldest)))
         elif self._status_due:
             self._read(1, ())
 
@@ -337,7 +375,7 @@ class Stream:
 
     def _on_page(self, outcome: Outcome) -> None:
         self._busy = False
-        if self._ended:
+        if self._ended or self._has_overflowed:  # a status event would skip the dropped changes
             return
         match outcome:
             case QueryResponse(http_status=HTTPStatus.OK):

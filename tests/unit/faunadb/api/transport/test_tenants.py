@@ -3,6 +3,7 @@
 The fake database numbers a tenant by the length of its name.
 """
 
+import asyncio
 import contextlib
 import socket
 
@@ -19,7 +20,8 @@ from support.http_client import (
     until_closed,
     wait_until,
 )
-from support.http_server import ServerThread, query_body, running_server
+from support.http_server import FakeDatabase, ServerThread, query_body, running_server
+from support.memory_connection import MemoryConnection, memory_server
 
 HOSTILE, OTHER = "secret:a:admin", "secret:bb:admin"
 
@@ -101,3 +103,27 @@ def test_tenant_with_every_connection_cannot_lock_out_another() -> None:
             assert sock.recv(12).endswith(b"200")
 
         assert 200 == post(server, OTHER, body).status_code
+
+
+def test_backlogs_of_a_tenants_streams_leave_room_for_another_tenant() -> None:
+    """Each backlog is within its own limit. Together they could exhaust the member's memory."""
+    body, database = b'{"token":"t"}', FakeDatabase()
+
+    async def main() -> None:
+        async with memory_server(database, Limits(streams_changes_max=400)) as server:
+            connections = [MemoryConnection(server) for _ in range(11)]
+            for connection, secret in zip(connections, [HOSTILE] * 10 + [OTHER], strict=True):
+                head = http1_head(len(body), secret).replace(b"/query/", b"/stream/")
+                await connection.send(head + body)
+            streams = server.state.streams
+
+            database.apply_write(1001, *range(100))
+            assert 300 == streams.backlogs.used
+            while streams.backlogs.used:  # noqa: ASYNC110 - there is no event for this
+                await asyncio.sleep(0)
+
+            outputs = [connection.take() for connection in connections]
+            assert [100] * 2 + [0] * 8 + [100] == [each.count(b'"add"') for each in outputs]
+            assert 8 == sum(b"stream_overflow" in each for each in outputs)
+
+    asyncio.run(main())
