@@ -117,7 +117,10 @@ class Http2:
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
         self._blocked: set[int] = set()  # those that wait for the client's window
         self._output: list[bytes] = []  # frames for the next write
-        self._unsent_bytes = 0  # of response bodies that wait for the client's window
+        # Bodies that wait for the client's window, by stream ID. Each counts in full until its last
+        # byte is sent, because the library frees it only then.
+        self._body_bytes: dict[int, int] = {}
+        self._unsent_bytes = 0  # their sum, as of the last `_serialize`
         self._backlog_bytes = 0  # of frames that wait for the socket, as of the last `_write`
         self._in_flight = self._resets = self._last_stream_id = self._blocks_reported = 0
         self._open_block: tuple[int, float] = (0, 0.0)  # its number, and when `expire` first saw it
@@ -359,6 +362,7 @@ class Http2:
             self._session.send_response(stream_id, fields, end_stream=not body)
             if body:
                 self._session.send_data(stream_id, body, end_stream=True)
+                self._body_bytes[stream_id] = len(body)
         except ngh2.NGH2Error:
             return  # the event that reports the end of the stream follows
         stream.is_answered = True
@@ -392,6 +396,7 @@ class Http2:
             return
         with suppress(ngh2.NGH2Error):
             self._session.send_data(stream_id, data)
+            self._body_bytes[stream_id] = self._body_bytes.get(stream_id, 0) + len(data)
         self._serialize()
         if self._session.queued_body_size(stream_id):
             self._blocked.add(stream_id)
@@ -442,11 +447,16 @@ class Http2:
             return
         if data:
             self._output.append(data)
-        unsent_bytes = self._session.queued_body_size()
-        if not unsent_bytes and not self._unsent_bytes:
+        queued_bytes = self._session.queued_body_size
+        if not queued_bytes() and not self._unsent_bytes:
+            self._body_bytes.clear()
             return
-        if unsent_bytes < waiting_bytes or not self._unsent_bytes:
+        if queued_bytes() < waiting_bytes or not self._unsent_bytes:
             self._progress_s = self._state.now_s()
+        self._body_bytes = {
+            key: size for key, size in self._body_bytes.items() if queued_bytes(key)
+        }
+        unsent_bytes = sum(self._body_bytes.values())
         has_grown = unsent_bytes > self._unsent_bytes
         self._count_unsent(unsent_bytes)
         if has_grown and self._has_too_much_unsent():

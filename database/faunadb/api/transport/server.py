@@ -22,6 +22,7 @@ from faunadb.api.transport.frame_scanner import PREFACE
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.paced_transport import PacedTransport
 from faunadb.api.transport.server_state import ServerState
 from faunadb.net.listener import Listener, OnAuthenticated
 
@@ -131,6 +132,7 @@ class _Connection(asyncio.Protocol):
     ) -> None:
         self._on_authenticated = on_authenticated
         self._intake: Intake  # set by `connection_made`
+        self._paced: PacedTransport  # likewise; `_transport` is the same object
         self._state, self._connections = state, connections
         self._transport: asyncio.Transport | None = None
         self._protocol: Http1 | Http2 | None = None
@@ -139,7 +141,10 @@ class _Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
-        self._transport = transport = cast("asyncio.Transport", transport)
+        transport = cast("asyncio.Transport", transport)
+        transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
+        self._paced = PacedTransport(transport)
+        self._transport = transport = cast("asyncio.Transport", self._paced)
         self._intake = Intake(self._state.input, transport, self._on_authenticated)
         self._intake.source = (transport.get_extra_info("peername") or ("",))[0]
         if self._state.draining:
@@ -147,7 +152,6 @@ class _Connection(asyncio.Protocol):
             return
         self._connections.add(self)
         self._state.connections = len(self._connections)
-        transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
 
     def data_received(self, data: bytes) -> None:
         if self._protocol is None:
@@ -184,16 +188,17 @@ class _Connection(asyncio.Protocol):
         self._connections.discard(self)
         self._state.connections = len(self._connections)
         self._intake.close()
+        self._paced.discard()
         if self._protocol is not None:
             self._protocol.lost()
         self._protocol = None  # free its buffers without waiting for the garbage collector
 
     def pause_writing(self) -> None:
-        if self._protocol is not None:
+        if self._paced.pause() and self._protocol is not None:
             self._protocol.pause()
 
     def resume_writing(self) -> None:
-        if self._protocol is not None:
+        if self._paced.resume() and self._protocol is not None:
             self._protocol.resume()
 
     def expire(self, now_s: float) -> None:

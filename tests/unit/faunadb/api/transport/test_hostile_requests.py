@@ -14,7 +14,14 @@ from hyperframe.frame import SettingsFrame
 from faunadb.api.limits import MIB, Limits
 from faunadb.api.transport.server import HttpServer
 from faunadb.api.transport.server_state import THROTTLE_S
-from support.http_client import H2Client, connected, http1_head, http1_query, wait_until
+from support.http_client import (
+    H2Client,
+    connected,
+    http1_head,
+    http1_query,
+    until_closed,
+    wait_until,
+)
 from support.http_server import FakeDatabase, query_body, running_server
 from support.memory_connection import MemoryConnection, memory_server
 
@@ -162,3 +169,38 @@ def test_blank_lines_are_not_remembered_as_the_head_that_follows_them() -> None:
             assert 200 != await status_of(server, blank)
 
     asyncio.run(main())
+
+
+def test_http2_response_counts_in_full_until_its_last_byte_is_sent() -> None:
+    """The library frees a body only then, and the client's window can hold back one byte."""
+    client = h2.connection.H2Connection()
+    client.initiate_connection()
+    client.update_settings({SettingsFrame.INITIAL_WINDOW_SIZE: 10_000})
+    client.send_headers(1, [*PSEUDO, (":path", "/query/1"), ("authorization", "Bearer secret")])
+    client.send_data(1, query_body("x" * 10_000), end_stream=True)
+
+    async def main() -> None:
+        async with memory_server(FakeDatabase()) as server:
+            connection = MemoryConnection(server)
+            await connection.send(client.data_to_send())
+            assert server.state.unsent_bytes > 10_000
+
+            client.increment_flow_control_window(10_000, 1)
+            await connection.send(client.data_to_send())
+            assert 0 == server.state.unsent_bytes
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("header", "following"), [(b"connection: close\r\n", b""), (b"", b"malformed\r\n\r\n")]
+)
+def test_connection_closes_only_after_all_pieces_of_a_large_response(
+    header: bytes, following: bytes
+) -> None:
+    text = "x" * 7_000_000
+    with running_server() as server, connected(server) as sock:
+        sock.sendall(http1_query(text, header) + following)
+        wait_until(lambda: bool(server.database.queries))
+
+        assert text.encode() in until_closed(sock)

@@ -469,6 +469,7 @@ def test_pending_requests_complete_after_client_goaway() -> None:
         client.begin()
         client.send_query("1")
         client.flush()
+        client.receive_until(h2.events.SettingsAcknowledged)  # a late reply would get a reset
         wait_until(lambda: server.http_server.state.requests_in_flight == 1)
         sock.sendall(goaway)
         time.sleep(0.1)  # let the frame arrive

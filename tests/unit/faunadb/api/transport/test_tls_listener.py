@@ -15,9 +15,10 @@ from fauna.client import Client as Driver
 from fauna.http.httpx_client import HTTPXClient
 
 import fauna_client
-from faunadb.api.limits import Limits
+from faunadb.api.limits import MIB, Limits
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import Credentials
+from support.http_client import connected, http1_head, wait_until
 from support.http_server import ServerThread, query_body, running_server
 
 CLUSTER_ID = "ab" * 16
@@ -149,3 +150,27 @@ def test_upload_without_memory_is_429(
         assert (429, "limit_exceeded") == (response.status_code, response.json()["error"]["code"])
         assert 200 == client.post(url, headers=AUTH, content=query_body("1")).status_code
         assert 0 == server.http_server.state.bodies_bytes
+
+
+def test_unread_response_counts_toward_the_limit(credentials: Credentials, folder: Path) -> None:
+    """The TLS transport does not report the data that it has passed on to the TCP transport."""
+    with (
+        running_server(Limits(unsent_bytes_max=MIB), credentials.api_server) as server,
+        connected(server) as plain,
+    ):
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        server.database.padding, server.database.history = 16 * MIB, [(1001, 0, 1)]
+        with trusting_context(folder).wrap_socket(plain, server_hostname="localhost") as sock:
+            sock.sendall(http1_head(13).replace(b"/query/", b"/feed/") + b'{"token":"t"}')
+
+            wait_until(lambda: bool(server.database.queries))
+            wait_until(lambda: server.http_server.state.connections == 0)
+
+
+@pytest.mark.parametrize("http2", [False, True])
+def test_large_responses_arrive_intact(server: ServerThread, folder: Path, http2: bool) -> None:
+    server.database.padding, server.database.history = 8 * MIB, [(1001, 0, 1)]
+    with httpx.Client(verify=trusting_context(folder), http2=http2, timeout=60) as client:
+        for headers in (AUTH, AUTH | {"connection": "close"}):
+            response = client.post(f"{server.url}/feed/1", headers=headers, json={"token": "t"})
+            assert 8 * MIB == len(response.json()["events"][0]["data"])
