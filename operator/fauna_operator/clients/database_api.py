@@ -19,6 +19,7 @@ from fauna_operator.errors import Refused, Stale, Unreachable, error_message
 from fauna_operator.render.names import CLIENT_PORT
 
 TIMEOUT_S = 30.0  # a schema change runs in a worker process, which may have to start first
+RESPONSE_BYTES_MAX = 2 * 1024 * 1024  # a tenant controls the size, and decoding multiplies it
 BOUNDARY = "fauna-operator-5f0c6b1de2a94c47"
 
 
@@ -102,13 +103,25 @@ class DatabaseClient:
                     server_hostname=connection.host or None,
                 ) as response,
             ):
-                status, decoded = response.status, msgspec.json.decode(await response.read())
+                status, decoded = response.status, msgspec.json.decode(await _read_body(response))
         except (TimeoutError, aiohttp.ClientError, OSError, msgspec.DecodeError) as error:
             reason = error_message(error) or f"no response within {TIMEOUT_S:g} s"
             raise Unreachable(f"cannot query the cluster: {reason}") from error
         if status != HTTPStatus.OK:
             raise _to_operator_error(status, decoded)
         return dict(decoded)
+
+
+async def _read_body(response: aiohttp.ClientResponse) -> bytearray:
+    body = bytearray()
+    async for chunk in response.content.iter_any():
+        body += chunk
+        if len(body) > RESPONSE_BYTES_MAX:
+            raise Refused(
+                f"the cluster's response is larger than {RESPONSE_BYTES_MAX >> 20} MiB; check the"
+                " database for large keys whose `data.managedBy` names the operator"
+            )
+    return body
 
 
 @lru_cache(maxsize=64)
