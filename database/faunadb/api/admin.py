@@ -123,8 +123,10 @@ class AdminServer:
             return _error("method_not_allowed", "method not allowed")
         except web.HTTPNotFound:
             return _error("not_found", "not found")
-        except ConnectionError:  # the client has abandoned a download, so nobody receives this
-            return _error("invalid_request", "the connection was closed")
+        except ConnectionError:
+            if request.transport is not None and not request.transport.is_closing():
+                raise  # a second response would become a part of the download
+            return _error("invalid_request", "the client has abandoned the download")
 
     def _authorize(self, request: web.Request) -> None:
         if request.path in _ANONYMOUS:
