@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import Malformed
+from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.net import frames
 from faunadb.net.frames import Frame, FrameReader, FrameType, RejectReason
 from faunadb.ports import Identity
@@ -103,7 +104,7 @@ def test_member_below_the_cluster_feature_level_is_rejected() -> None:
     """It would be unable to decode the log."""
     rejections = [
         frames.validate_hello(hello(), OWN, TWO_VOTERS, removed=False, feature_level=level)
-        for level in (1, 2)
+        for level in (FEATURE_LEVEL, FEATURE_LEVEL + 1)
     ]
 
     assert [None, RejectReason.TOO_OLD] == [each and each.reason for each in rejections]
