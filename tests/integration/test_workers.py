@@ -129,6 +129,19 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0.01)
 
 
+def test_oversized_read_result_stays_in_the_worker(root: Path) -> None:
+    doubled = 'Array.sequence(0, 20).fold("x", (s, _) => s + s)'  # 1 MiB
+
+    async def run() -> None:
+        async with running(Pool(root)) as pool:
+            refused = await pool.read(f"let s = {doubled}; Array.sequence(0, 33).map(_ => s)")
+            assert isinstance(refused, InvalidRequest)
+            assert "the limit is 32 MiB" in str(refused)
+            assert [7] == await pool.read("A.all().map(.n).toArray()")
+
+    asyncio.run(run())
+
+
 def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
     """The pool keeps working after a query exceeds the memory limit."""
 

@@ -55,6 +55,7 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf
 
 _CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
+RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
 _PR_SET_PDEATHSIG = 1
 _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
@@ -160,7 +161,13 @@ class _Worker:
                 )
                 return split_result(JobResult(*result))
             root = self._language.view(reader, schema_of, job.ts, ids.generate)
-            return JobResult(self._language.execute(job.query, root, budget)[0])
+            response = self._language.execute(job.query, root, budget)[0]
+            if len(response.data) > RESULT_BYTES_MAX:
+                raise InvalidRequest(
+                    f"The result has {len(response.data) >> 20} MiB, and the limit is "
+                    f"{RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."
+                )
+            return JobResult(response)
         finally:
             self._reader = None
             reader.close()
