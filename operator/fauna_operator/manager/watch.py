@@ -110,7 +110,14 @@ def _register_handlers(registry: kopf.OperatorRegistry, handler: EventHandler) -
     """Subscribe to the custom resources, and to child objects that carry an owner label."""
     kinds = {PATHS[kind][1]: kind for kind in WATCHED_KINDS}
 
-    def on_event(resource: kopf.Resource, body: kopf.Body, type: str | None, **_: Any) -> None:  # noqa: A002
+    # This must be a coroutine: kopf runs a plain function in a thread, and the work queue and the
+    # change tracker may be used only on the event loop.
+    async def on_event(
+        resource: kopf.Resource,
+        body: kopf.Body,
+        type: str | None,  # noqa: A002
+        **_: Any,
+    ) -> None:
         handler.enqueue(kinds[resource.plural], body, deleted=type == "DELETED")
 
     for kind in CUSTOM_KINDS:

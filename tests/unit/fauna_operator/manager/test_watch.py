@@ -2,12 +2,14 @@
 
 import asyncio
 import json
+import threading
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from aiohttp import web
 
 from fauna_operator.clients.kube import PATHS
@@ -29,10 +31,11 @@ STREAMS = {
 
 
 class Server:
-    """Serves API discovery, empty lists, and watches that stay idle until `disconnect`."""
+    """Serves API discovery, the lists in `items`, and watches that idle until `disconnect`."""
 
     def __init__(self) -> None:
         self.opened: list[str] = []
+        self.items = dict[str, list[dict[str, Any]]]()
         self.selectors = dict[str, set[str]]()
         self.responsive = True
         self.hanging = set[str]()
@@ -71,7 +74,8 @@ class Server:
         selector = request.query.get("labelSelector", "")
         self.selectors.setdefault(request.path, set()).add(selector)
         if "watch" not in request.query:
-            return web.json_response({"metadata": {"resourceVersion": "7"}, "items": []})
+            items = self.items.get(request.path, [])
+            return web.json_response({"metadata": {"resourceVersion": "7"}, "items": items})
         disconnect = self._disconnect
         if not self.responsive:
             self.hanging.add(request.path)
@@ -165,3 +169,24 @@ def test_child_resources_are_watched_with_label_selector(tmp_path: Path) -> None
         for path in STREAMS
     }
     assert expected == selectors
+
+
+def test_events_are_handled_on_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The work queue and the change tracker are not thread-safe."""
+    threads: list[threading.Thread] = []
+    monkeypatch.setattr(
+        EventHandler, "enqueue", lambda *_, **__: threads.append(threading.current_thread())
+    )
+    base, plural = PATHS["FaunaCluster"]
+    metadata = {"namespace": NAMESPACE, "name": "orders", "uid": "u-1", "resourceVersion": "7"}
+
+    async def main() -> None:
+        async with watching(tmp_path) as (server, _, __):
+            server.items[f"{base}/namespaces/{NAMESPACE}/{plural}"] = [{"metadata": metadata}]
+            await wait_until(lambda: bool(threads))
+
+    asyncio.run(main())
+
+    assert {threading.current_thread()} == set(threads)
