@@ -72,17 +72,17 @@ def commands(context: click.Context, namespace: str, context_name: str, program:
 
 
 @commands.command()
-@click.argument("name", default="")
+@click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait until the cluster is ready, showing progress.")
 @_kubectl_options
 @click.pass_obj
-def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
+def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
     """Show a cluster's members, problems, current operation and backups.
 
     Exits with 1 if the cluster NAME is not available for writes, and with 3 if it is available but
     a volume is full or nearly full. Without NAME, lists all clusters in the namespace.
     """
-    if not name:
+    if name is None:
         found = kubectl.text("get", CLUSTER, "-o", "wide")
         click.echo(found or "No FaunaCluster found. Use -n to select a namespace.\n", nl=False)
         return

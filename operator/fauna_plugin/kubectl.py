@@ -57,6 +57,8 @@ class Kubectl:
 
     def get(self, kind: str, name: str) -> Object:
         """Return an object. Raises `NotFound` if it does not exist."""
+        if not name or name.startswith("-"):
+            raise Refused(f"{name!r} is not a valid name: it is empty or begins with a hyphen")
         found: Object = json.loads(self.text("get", kind, name, "-o", "json"))
         return found
 

@@ -42,6 +42,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
     if operation := status.get("operation"):
         parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
+    if rotation := status.get("tls", {}).get("rotation"):
+        yield from _block("CA rotation", _ca_rotation(rotation))
     pending = [
         f"{each['name']}  {each['pendingReplacement']}"
         for each in status.get("members", ())
@@ -182,6 +184,15 @@ def _problems(conditions: Iterable[Object]) -> list[str]:
         if each["type"] in HEALTHY_STATUS and HEALTHY_STATUS[each["type"]] != each["status"]
         if each.get("reason") != "Hibernated"
     ]
+
+
+def _ca_rotation(rotation: Object) -> list[str]:
+    phase, details = rotation["phase"], []
+    if waiting := rotation.get("waitingFor"):
+        details.append(f"waiting for {', '.join(waiting)}")
+    if phase == "Trusting" and (switch := rotation.get("switchAt")):
+        details.append(f"the new CA is published; restart every client before {switch}")
+    return [f"{phase}: {detail}" for detail in details] or [phase]
 
 
 def _backups(name: str, backups: Sequence[Object]) -> list[str]:

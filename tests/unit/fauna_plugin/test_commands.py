@@ -198,6 +198,17 @@ def test_status_reports_forbidden_or_missing_resources(plugin: Plugin) -> None:
     assert isinstance(wrong.exception, NotFound)
 
 
+@pytest.mark.parametrize("name", ["", "--all-namespaces"])
+def test_status_refuses_an_empty_name_and_one_that_kubectl_reads_as_an_option(
+    plugin: Plugin, name: str
+) -> None:
+    """A health check must not pass because the variable with the cluster's name is unset."""
+    result = plugin.run("status", "--", name)
+
+    assert isinstance(result.exception, Refused)
+    assert "is not a valid name" in str(result.exception)
+
+
 def test_status_without_name_lists_clusters_in_namespace(plugin: Plugin) -> None:
     assert "NAME PHASE\n" == plugin.run("-n", "shop", "status").output
     assert [

@@ -145,3 +145,18 @@ def test_progress_of_a_pending_backup_includes_the_cause() -> None:
     ]
 
     assert "Pending, no storage is configured" == output.progress(pending)
+
+
+def test_status_shows_a_ca_rotation_and_the_deadline_for_clients() -> None:
+    def last_lines(**rotation: Any) -> list[str]:
+        return list(output.cluster_lines(cluster(tls={"rotation": rotation}), []))[-2:]
+
+    switch = "2027-03-26T08:07:30Z"
+
+    assert [
+        "CA rotation:",
+        f"  Trusting: the new CA is published; restart every client before {switch}",
+    ] == last_lines(phase="Trusting", switchAt=switch, waitingFor=[])
+    assert ["CA rotation:", "  Reissuing: waiting for Pod orders-3"] == last_lines(
+        phase="Reissuing", switchAt=switch, waitingFor=["Pod orders-3"]
+    )
