@@ -275,7 +275,8 @@ def _may_be_member(view: View, member_id: int) -> bool:
 
 
 def _cannot_start(pod: Pod) -> bool:
-    return not pod.ready and (pod.waiting in CANNOT_START or bool(pod.unschedulable))
+    cannot_mount = pod.phase == "Pending" and pod.problem and pod.problem.reason == "FailedMount"
+    return not pod.ready and bool(pod.waiting in CANNOT_START or pod.unschedulable or cannot_mount)
 
 
 def _is_stuck(view: View, pod: Pod) -> bool:

@@ -72,6 +72,15 @@
   unreachable: [2]
   actions: ["delete Pod orders-2 (cannot start, and its template changed)"]
   blocked: [RolloutStuck]
+- name: pod that cannot mount a volume is replaced as soon as the spec is corrected
+  pvcs: [1, 2, 3]
+  pods:
+    - 1
+    - {member_id: 2, ready: false, phase: Pending, template_hash: OLD, problem: {name: orders-2, reason: FailedMount}}
+    - 3
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: ["delete Pod orders-2 (cannot start, and its template changed)"]
 - name: failed rollout - healthy pods are left alone
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]
