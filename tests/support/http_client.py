@@ -4,6 +4,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 import h2.config
 import h2.connection
@@ -92,7 +93,8 @@ class H2Client:
         while sum(isinstance(event, kind) for event in self.events) < count:
             assert time.monotonic() < deadline
             self.receive()
-            self.flush()
+            with suppress(ConnectionError):  # the server may close right after its last frame
+                self.flush()
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
