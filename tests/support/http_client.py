@@ -4,7 +4,6 @@ import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 
 import h2.config
 import h2.connection
@@ -18,8 +17,16 @@ HANG_S = 10.0
 
 
 @contextlib.contextmanager
-def connected(server: ServerThread) -> Iterator[socket.socket]:
-    with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
+def connected(server: ServerThread, receive_bytes: int | None = None) -> Iterator[socket.socket]:
+    """Yield a client socket whose receive buffer has the given size.
+
+    A buffer that shrinks after the handshake drops the server's acknowledgements and stalls TCP.
+    """
+    with socket.socket() as sock:
+        if receive_bytes is not None:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
+        sock.settimeout(HANG_S)
+        sock.connect(("127.0.0.1", server.port))
         yield sock
 
 
@@ -93,7 +100,9 @@ class H2Client:
         while sum(isinstance(event, kind) for event in self.events) < count:
             assert time.monotonic() < deadline
             self.receive()
-            with suppress(ConnectionError):  # the server may close right after its last frame
+            with contextlib.suppress(
+                ConnectionError
+            ):  # the server may close right after its last frame
                 self.flush()
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import gc
-import socket
 import tracemalloc
 from typing import Any
 
@@ -138,8 +137,7 @@ def test_unread_http2_response_does_not_keep_its_request(
 )
 def test_http2_responses_in_the_write_buffer_count_as_unread(limits: Limits) -> None:
     """With a large window, the responses do not wait in the HTTP/2 library."""
-    with running_server(limits) as server, connected(server) as sock:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    with running_server(limits) as server, connected(server, 4096) as sock:
         server.database.held, server.database.padding = [], 8 * MIB
         server.database.history = [(1001, 0, 1)]
         client = H2Client(sock)

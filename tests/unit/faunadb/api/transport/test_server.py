@@ -336,8 +336,7 @@ def test_idle_connection_is_closed() -> None:
 
 def test_client_that_does_not_read_is_dropped() -> None:
     """Unsent responses must not accumulate without limit."""
-    with running_server(Limits(write_s=0.3)) as server, connected(server) as sock:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    with running_server(Limits(write_s=0.3)) as server, connected(server, 4096) as sock:
         big = http1_query("x" * 1_000_000)
         with contextlib.suppress(ConnectionError, TimeoutError):
             for _ in range(100):
@@ -353,9 +352,8 @@ def test_clients_that_do_not_read_share_one_limit() -> None:
         running_server(Limits(unsent_bytes_max=10_000_000)) as server,
         contextlib.ExitStack() as stack,
     ):
-        socks = [stack.enter_context(connected(server)) for _ in range(8)]
+        socks = [stack.enter_context(connected(server, 4096)) for _ in range(8)]
         for sock in socks:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             with contextlib.suppress(ConnectionError, TimeoutError):
                 sock.sendall(http1_query("x" * 7_000_000))
         wait_until(lambda: server.http_server.state.connections < len(socks))

@@ -156,9 +156,8 @@ def test_unread_response_counts_toward_the_limit(credentials: Credentials, folde
     """The TLS transport does not report the data that it has passed on to the TCP transport."""
     with (
         running_server(Limits(unsent_bytes_max=MIB), credentials.api_server) as server,
-        connected(server) as plain,
+        connected(server, 4096) as plain,
     ):
-        plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         server.database.padding, server.database.history = 16 * MIB, [(1001, 0, 1)]
         with trusting_context(folder).wrap_socket(plain, server_hostname="localhost") as sock:
             sock.sendall(http1_head(13).replace(b"/query/", b"/feed/") + b'{"token":"t"}')
