@@ -45,7 +45,7 @@ from faunadb.server.memory import (
     unsent_bytes_max,
 )
 from faunadb.server.peer_inbox import PeerInbox
-from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets
+from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets, read_root_secrets
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_transport import IncomingSnapshots
@@ -67,9 +67,16 @@ class MemberServer:
         )
         self._settings, self._credentials, self._version = settings, credentials, startup.version
         self._log = Logger(settings.log_format, settings.name, settings.log_level)
-        self._context = MemberContext(DirectoryOpener(settings))
         authenticator = Authenticator()
-        self._root_secrets = self._load_root_secrets(authenticator)
+        assert settings.root_secret_file is not None
+        try:
+            read_root_secrets(settings.root_secret_file)  # before the data directory is touched
+            self._context = MemberContext(DirectoryOpener(settings))
+            self._root_secrets = RootSecrets(
+                settings.root_secret_file, self._context.opener.files, authenticator, self._log
+            )
+        except InvalidRootSecrets as error:
+            fail(USAGE, "usage", f"{settings.root_secret_file}: {error}")
         self._context.opener.root_secret = self._root_secrets.initial
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
@@ -109,15 +116,6 @@ class MemberServer:
             self._log.audit,
         )
         self._stopped = asyncio.Event()
-
-    def _load_root_secrets(self, authenticator: Authenticator) -> RootSecrets:
-        """Read the root secret file for the first time. Exit if it is unusable."""
-        path = self._settings.root_secret_file
-        assert path is not None
-        try:
-            return RootSecrets(path, self._context.opener.files, authenticator, self._log)
-        except InvalidRootSecrets as error:
-            fail(USAGE, "usage", f"{path}: {error}")
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT."""
