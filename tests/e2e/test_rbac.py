@@ -35,7 +35,9 @@ def env(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[BackupE
 def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Path) -> None:
     """No request is forbidden, and no permission is unused."""
     lose_a_volume(env.database)
-    env.cluster.api.merge(env.database.path, {"spec": {"enablePDB": False}})
+    env.cluster.api.merge(
+        env.database.path, {"spec": {"enablePDB": False, "networkPolicy": {"enabled": False}}}
+    )
     expire_quarantine(env.database)
     env.archive(enabled=True)
     env.archive(enabled=False)
