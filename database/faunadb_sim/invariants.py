@@ -44,6 +44,7 @@ class InvariantChecker:
         self._lost_volumes: dict[MemberId, Terms] = {}  # the durable logs of lost volumes
         self._entries: dict[tuple[int, int], tuple[bytes, int]] = {}  # bytes, term before it
         self._committed: dict[int, tuple[int, bytes]] = {}  # index -> term, bytes
+        self._commit_terms: dict[int, int] = {}  # index -> the term in which it was committed
         self._leaders: dict[int, MemberId] = {}
         self._votes: dict[tuple[int, MemberId], MemberId] = {}
         self._hashes: dict[int, bytes] = {}
@@ -70,6 +71,7 @@ class InvariantChecker:
         self._leaders.clear()
         self._votes.clear()
         self._commit_seen.clear()
+        self._commit_terms.clear()
         self._entries = {id_: seen for id_, seen in self._entries.items() if id_[1] <= at}
         self._committed = {index: seen for index, seen in self._committed.items() if index <= at}
         self._hashes = {index: seen for index, seen in self._hashes.items() if index <= at}
@@ -162,13 +164,21 @@ class InvariantChecker:
             raise Violation(f"{leader} and {member} both lead in term {core.term}")
         elif core.commit > seen > 0:
             self._check_commit(member, core)
+            for index in range(seen + 1, core.commit + 1):
+                self._commit_terms.setdefault(index, core.term)
 
     def _check_leader_completeness(self, member: MemberId, core: Core) -> None:
+        """Check that a new leader has every entry that was committed in an earlier term.
+
+        That can be later than the entry's own term. A paused candidate may still win its old term
+        after another leader has committed such an entry.
+        """
         held: dict[int, int] = {
             entry.index: entry.term for entry in core.entries_after(core.base.index)
         }
         for index, (term, _) in self._committed.items():
-            if index > core.base.index and term < core.term and held.get(index) != term:
+            is_earlier = self._commit_terms.get(index, term) < core.term
+            if index > core.base.index and is_earlier and held.get(index) != term:
                 raise Violation(f"leader {member} of term {core.term} lacks {term}/{index}")
 
     def _check_commit(self, member: MemberId, core: Core) -> None:
