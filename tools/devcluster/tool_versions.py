@@ -219,5 +219,12 @@ RUNTIME_PACKAGES = (
     "tzdata",
 )
 WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "python3-venv")
-BASE = Recipe("base", DEBIAN, ("runtime", *RUNTIME_PACKAGES), result="image.tar")
-WORKSHOP = Recipe("workshop", DEBIAN, ("build", *WORKSHOP_PACKAGES), result="image.tar")
+# Records the packages as distroless images do, so that an SBOM or a scanner can list them.
+RECORD_PACKAGES = (
+    'cd "$1" && mkdir -p var/lib/dpkg/status.d && for deb in var/cache/apt/archives/*.deb; do '
+    'dpkg-deb --field "$deb" > "var/lib/dpkg/status.d/$(dpkg-deb --field "$deb" Package)"; done'
+)
+BASE = Recipe("base", DEBIAN, ("runtime", RECORD_PACKAGES, *RUNTIME_PACKAGES), result="image.tar")
+WORKSHOP = Recipe(
+    "workshop", DEBIAN, ("build", RECORD_PACKAGES, *WORKSHOP_PACKAGES), result="image.tar"
+)
