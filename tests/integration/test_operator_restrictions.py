@@ -1,0 +1,49 @@
+"""An operator process with allowed images and endpoints, on a real API server."""
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from devcluster.commands import wait_for
+from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
+from support.k8s.fake_cluster import resource
+
+pytestmark = [pytest.mark.process, pytest.mark.extended]
+
+TIMEOUT_S = 90.0
+CLUSTERS = "/apis/fauna.dev/v1alpha1/namespaces/default/faunaclusters"
+PVCS = "/api/v1/namespaces/default/persistentvolumeclaims"
+
+
+def create(api_server: ApiServer, name: str, repository: str, **spec: Any) -> None:
+    manifest = resource(replicas=1, image={"repository": repository, "tag": "1"}, **spec)
+    api_server.call("POST", CLUSTERS, {**manifest, "metadata": {"name": name}})
+
+
+def test_only_clusters_with_allowed_images_and_endpoints_are_created(tmp_path: Path) -> None:
+    with standalone_api_server(tmp_path) as api_server:
+        command = [
+            *(sys.executable, "-m", "fauna_operator", "run", f"--health-port={free_ports(1)[0]}"),
+            f"--kubeconfig={api_server.kubeconfig('program')}",
+            *("--allowed-image=example.com/ours/*", "--allowed-endpoint=https://s3.example.com"),
+        ]
+        storage = {"s3": {"bucket": "backups", "endpoint": "https://other.example.com"}}
+        create(api_server, "image", "example.com/theirs/faunadb")
+        create(api_server, "store", "example.com/ours/faunadb", backup={"storage": storage})
+        create(api_server, "good", "example.com/ours/faunadb")
+
+        def is_decided() -> bool:
+            image, store = (
+                str(api_server.call("GET", f"{CLUSTERS}/{name}").get("status"))
+                for name in ("image", "store")
+            )
+            is_refused = "allowedImages" in image and "allowedEndpoints" in store
+            return is_refused and bool(api_server.call("GET", PVCS)["items"])
+
+        with process(command, tmp_path / "operator.log"):
+            wait_for("the operator's decisions", is_decided, seconds_max=TIMEOUT_S, every=0.5)
+
+        claims = api_server.call("GET", PVCS)["items"]
+        assert ["data-good-1"] == [claim["metadata"]["name"] for claim in claims]
