@@ -6,8 +6,8 @@ from typing import assert_never
 
 from fauna_operator import pki
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.archive.observe import secret_data
 from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCertificate
+from fauna_operator.controllers.cluster.parse import secret_data
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Delete, Desired
 from fauna_operator.render import names
@@ -46,7 +46,8 @@ class Actor:
         stored = await self.kube.get("Secret", desired.namespace, f"{desired.name}-ca")
         if stored is None or not belongs_to_cluster(stored, desired.name):
             raise Stale(f"the CA Secret {desired.name}-ca no longer exists")
-        ca, bundle = pki.signer(secret_data(stored)), pki.bundle(secret_data(stored))
+        ca_secret = secret_data(stored)
+        ca, bundle = pki.signer(ca_secret), pki.bundle(ca_secret)
         issued = pki.issue(ca, cluster_id=action.cluster_id, names=(), now=self.now, role=ROLE)
         files = {"ca.crt": bundle, "tls.crt": issued.certificate, "tls.key": issued.key}
         manifest = {

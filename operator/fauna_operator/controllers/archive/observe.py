@@ -1,7 +1,6 @@
 """API reads for the archive controller: the CA, the backup certificate, backups and archiver."""
 
 import asyncio
-from base64 import b64decode
 
 import msgspec
 
@@ -12,6 +11,7 @@ from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.controllers.backup.model import KIND, Record
 from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
+from fauna_operator.controllers.cluster.parse import secret_data
 from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.render import names
@@ -36,8 +36,8 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
     return Observation(
         source=source,
         desired=desired,
-        ca=pki.authorities(secret_data(if_own(ca.result(), desired.name))),
-        certificate=pki.stored_certificate(secret_data(if_own(tls.result(), desired.name))),
+        ca=pki.authorities(secret_data(if_own(ca.result(), desired.name) or {})),
+        certificate=pki.stored_certificate(secret_data(if_own(tls.result(), desired.name) or {})),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
@@ -48,11 +48,6 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
             if item["spec"]["clusterRef"]["name"] == desired.name
         ),
     )
-
-
-def secret_data(secret: Object | None) -> dict[str, bytes]:
-    """Return the decoded data of a Secret, or {} for None."""
-    return {key: b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
 
 
 def _parse_backup(item: Object) -> BackupSummary:
