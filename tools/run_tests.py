@@ -117,7 +117,8 @@ STAGES: dict[str, list[Command]] = {
         _pytest("sim", "-n", "2"),
     ],
     "mutation": [(PYTHON, "-m", "mutation")],
-    **{name: [_pytest(name)] for name in ("process", "e2e", *EXTENDED)},
+    **{name: [_pytest(name)] for name in ("process", "e2e")},
+    **{name: [_pytest(name, "--hypothesis-profile=random")] for name in EXTENDED},
 }
 SUITES = {
     "test-fast": ["dev", "check", "unit"],

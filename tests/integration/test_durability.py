@@ -13,6 +13,7 @@ import dataclasses
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -98,6 +99,16 @@ def test_missing_or_late_fsync_is_detected(
     }
 
 
+def test_partly_overwritten_marker_is_not_traced(shim: Path, tmp_path: Path) -> None:
+    program = r"import os; os.write(1, b'PROOF-00\xcb\n PROOF-PROOF-00010002')"
+    environment = {"LD_PRELOAD": str(shim), "PROOF_TRACE": str(tmp_path / "trace")}
+
+    subprocess.run([sys.executable, "-c", program], env=environment, check=True, timeout=60)
+
+    (trace,) = tmp_path.iterdir()
+    assert ["PROOF-00010002"] == [event.detail for event in read_trace(trace)]
+
+
 def find_early_responses(
     shim: Path, folder: Path, mutations: Mapping[int, str]
 ) -> dict[int, list[str]]:
@@ -181,7 +192,8 @@ def was_synced_before(trace: list[Event], marker: str, sent_ns: int) -> bool:
 
 
 def read_trace(path: Path) -> Iterator[Event]:
-    for line in path.read_text().splitlines():
+    """Yield the complete lines of a trace, to which the member may still be appending."""
+    for line in path.read_text().split("\n")[:-1]:
         kind, begin, end, fd, detail = line.split(" ", 4)
         yield Event(kind, int(begin), int(end), int(fd), detail)
 

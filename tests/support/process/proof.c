@@ -66,6 +66,15 @@ static int is_wal(int fd)
     return strstr(path, "/wal/") != NULL;
 }
 
+/* A state page can hold the remains of a marker that other data has partly overwritten. */
+static int is_marker(const char *text)
+{
+    for (int at = PREFIX_LENGTH; at < MARKER_LENGTH; at++)
+        if (text[at] < '0' || text[at] > '9')
+            return 0;
+    return 1;
+}
+
 static void trace_markers(char kind, long long begin, int fd, const void *data, size_t length)
 {
     const char *at = data, *end = at + length;
@@ -73,8 +82,9 @@ static void trace_markers(char kind, long long begin, int fd, const void *data, 
         const char *found = memmem(at, (size_t)(end - at), PREFIX, PREFIX_LENGTH);
         if (found == NULL || found + MARKER_LENGTH > end)
             return;
-        trace(kind, begin, now_ns(), fd, found, MARKER_LENGTH);
-        at = found + MARKER_LENGTH;
+        if (is_marker(found))
+            trace(kind, begin, now_ns(), fd, found, MARKER_LENGTH);
+        at = found + PREFIX_LENGTH;
     }
 }
 
