@@ -159,6 +159,7 @@ spec:
                               type: string
                               default: ''
                               maxLength: 253
+                              pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         endpointCA:
                           description: >-
                             CA certificates to trust for the endpoint, in addition to the system's.
@@ -215,6 +216,7 @@ spec:
                               type: string
                               default: ''
                               maxLength: 253
+                              pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         endpointCA:
                           description: >-
                             CA certificates to trust for the endpoint, in addition to the system's.
@@ -275,6 +277,7 @@ spec:
                               type: string
                               default: ''
                               maxLength: 253
+                              pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         endpointCA:
                           description: >-
                             CA certificates to trust for the endpoint, in addition to the system's.
@@ -331,6 +334,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
+                          pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                 target:
                   description: >-
                     The member to read from. `PreferReplica` uses the leader only when no other
@@ -355,6 +359,8 @@ spec:
                   maxLength: 16
                   pattern: ^([0-9]+[hms])+$
                   x-kubernetes-validations:
+                    - rule: self.matches('^([0-9]+[hms])+$')
+                      message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                     - rule: duration(self) >= duration('1m') && duration(self) <= duration('168h')
                       message: timeout must be between 1m and 168h
                 backoffLimit:

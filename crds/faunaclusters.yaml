@@ -153,6 +153,11 @@ spec:
                         the operator is used (the Helm value `memberImage`).
                       type: string
                       minLength: 1
+                      maxLength: 255
+                      x-kubernetes-validations:
+                        - rule: self.matches('^([^/@ ]+/)*[^/@ :]+$')
+                          message: repository must not contain a tag or a digest; use image.tag or
+                            image.digest
                     tag:
                       description: >-
                         The image tag. If omitted, the members run the operator's version, and an
@@ -238,6 +243,9 @@ spec:
                           default: 168h
                           maxLength: 16
                           pattern: ^([0-9]+[hms])+$
+                          x-kubernetes-validations:
+                            - rule: self.matches('^([0-9]+[hms])+$')
+                              message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                 resources:
                   description: >-
                     The CPU and memory of each member's container. Changing them starts a rolling
@@ -393,6 +401,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('10m')
                           message: queryTimeout must be between 1s and 10m
                     idleTimeout:
@@ -403,6 +413,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
                           message: idleTimeout must be between 1s and 24h
                     corsOrigins:
@@ -425,6 +437,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
                           message: maxConnectionAge must be between 1s and 24h
                     shutdownDelay:
@@ -437,6 +451,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('0s') && duration(self) <= duration('10m')
                           message: shutdownDelay must be between 0s and 10m
                     shutdownTimeout:
@@ -448,6 +464,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('0s') && duration(self) <= duration('10m')
                           message: shutdownTimeout must be between 0s and 10m
                     queryCacheEntries:
@@ -600,11 +618,12 @@ spec:
                             Secret `<cluster>-root`.
                           type: string
                           default: ''
+                          pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         key:
                           description: The key within the Secret.
                           type: string
                           default: secret
-                          minLength: 1
+                          pattern: ^[-._a-zA-Z0-9]+$
                     rootSecretOverlap:
                       description: >-
                         How long a replaced root secret keeps working. Use `0s` if it has leaked.
@@ -614,6 +633,9 @@ spec:
                       default: 1h
                       maxLength: 16
                       pattern: ^([0-9]{1,6}[hms])+$
+                      x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]{1,6}[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                 tls:
                   description: >-
                     TLS for client connections. Traffic between members always uses mutual TLS.
@@ -692,6 +714,8 @@ spec:
                           maxLength: 20
                           pattern: ^([0-9]{1,6}[hms])+$
                           x-kubernetes-validations:
+                            - rule: self.matches('^([0-9]{1,6}[hms])+$')
+                              message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                             - rule: duration(self) <= duration('43800h')
                               message: publishPeriod must be at most 43800h
                         requestedAt:
@@ -735,6 +759,8 @@ spec:
                       maxLength: 16
                       pattern: ^([0-9]+[hms])*$
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])*$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: self == '' || duration(self) >= duration('20s')
                           message: unreachableAfter must be empty or at least 20s
                 updateStrategy:
@@ -759,6 +785,9 @@ spec:
                       default: 15m
                       maxLength: 16
                       pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])+$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                     minReadySeconds:
                       description: >-
                         How many seconds an updated member must stay Ready before the next member
@@ -860,6 +889,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -918,6 +948,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -980,6 +1011,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -1039,6 +1071,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         clusterName:
                           description: >-
                             The name of the cluster that was backed up, as `NAME` or
@@ -1098,6 +1131,9 @@ spec:
                           default: 12h
                           maxLength: 16
                           pattern: ^([0-9]+[hms])+$
+                          x-kubernetes-validations:
+                            - rule: self.matches('^([0-9]+[hms])+$')
+                              message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                 backup:
                   description: Backup storage and log archiving for this cluster.
                   type: object
@@ -1203,6 +1239,7 @@ spec:
                                   type: string
                                   default: ''
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                             endpointCA:
                               description: >-
                                 CA certificates to trust for the endpoint, in addition to the
@@ -1260,6 +1297,7 @@ spec:
                                   type: string
                                   default: ''
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                             endpointCA:
                               description: >-
                                 CA certificates to trust for the endpoint, in addition to the
@@ -1321,6 +1359,7 @@ spec:
                                   type: string
                                   default: ''
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                             endpointCA:
                               description: >-
                                 CA certificates to trust for the endpoint, in addition to the
@@ -1378,6 +1417,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                 paused:
                   description: >-
                     Pause reconciliation. The operator changes nothing but continues to update

@@ -129,9 +129,12 @@ spec:
                         The longest time that a query may take, such as `5s`, whatever timeout its
                         client requests.
                       type: string
+                      maxLength: 18
                       pattern: '^([0-9]{1,5}[hms]){1,3}$'
                       maxLength: 18
                       x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]{1,5}[hms]){1,3}$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s')
                           message: queryTimeout must be at least 1s
                 schema:
@@ -203,7 +206,11 @@ spec:
                           `24h`. Use `0s` for a leaked key. Lowering it also shortens an overlap
                           that is in progress.
                         type: string
+                        maxLength: 18
                         pattern: '^([0-9]{1,5}[hms]){1,3}$'
+                        x-kubernetes-validations:
+                          - rule: self.matches('^([0-9]{1,5}[hms]){1,3}$')
+                            message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         default: 1h
                 endpoint:
                   description: >-
@@ -240,6 +247,7 @@ spec:
                       secretName:
                         description: The name of the key's Secret.
                         type: string
+                        pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                       revision:
                         description: The revision of the key that the Secret holds.
                         type: integer

@@ -180,6 +180,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -238,6 +239,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -300,6 +302,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -359,6 +362,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         clusterName:
                           description: >-
                             The name of the cluster that was backed up, as `NAME` or
@@ -512,6 +516,9 @@ spec:
                   default: 12h
                   maxLength: 16
                   pattern: ^([0-9]+[hms])+$
+                  x-kubernetes-validations:
+                    - rule: self.matches('^([0-9]+[hms])+$')
+                      message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                 dryRun:
                   description: >-
                     Report what would be restored and what would be lost, without changing the

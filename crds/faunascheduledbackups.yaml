@@ -114,6 +114,8 @@ spec:
                   maxLength: 16
                   pattern: ^([0-9]+[hms])+$
                   x-kubernetes-validations:
+                    - rule: self.matches('^([0-9]+[hms])+$')
+                      message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                     - rule: duration(self) >= duration('1m')
                       message: startingDeadline must be at least 1m
                 concurrencyPolicy:
@@ -146,6 +148,9 @@ spec:
                       default: ''
                       maxLength: 16
                       pattern: ^([0-9]+[hms])*$
+                      x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]+[hms])*$')
+                          message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                     failedHistoryLimit:
                       description: The number of failed backups to keep.
                       type: integer
@@ -254,6 +259,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -312,6 +318,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -374,6 +381,7 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                                 endpointCA:
                                   description: >-
                                     CA certificates to trust for the endpoint, in addition to the
@@ -433,6 +441,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         target:
                           description: >-
                             The member to read from. `PreferReplica` uses the leader only when
@@ -457,6 +466,8 @@ spec:
                           maxLength: 16
                           pattern: ^([0-9]+[hms])+$
                           x-kubernetes-validations:
+                            - rule: self.matches('^([0-9]+[hms])+$')
+                              message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                             - rule: duration(self) >= duration('1m') && duration(self) <= duration('168h')
                               message: timeout must be between 1m and 168h
                         backoffLimit:

@@ -11,9 +11,9 @@ from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.controllers.backup.model import KIND, Record
 from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
-from fauna_operator.controllers.cluster.parse import secret_data
 from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import names
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 

@@ -10,7 +10,7 @@ A request with an unknown outcome is not retried here. The next reconcile observ
 import asyncio
 import secrets
 import time
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, assert_never
@@ -47,6 +47,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
+from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import names
 
 ROOT_SECRET_BYTES = 32
@@ -259,7 +260,7 @@ class Actor:
         version = secret["metadata"]["resourceVersion"] if secret else None
         if secret is None or observed is None or version != observed.resource_version:
             raise Stale(f"cannot {action}: Secret {name} has changed or no longer exists")
-        return {key: b64decode(value) for key, value in secret["data"].items()}
+        return secret_data(secret)
 
     def _secret(self, name: str, data: Mapping[str, bytes]) -> Object:
         return {

@@ -193,8 +193,17 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
         degraded = "True", "QuorumDegraded", f"the leader cannot reach members {down}"
         return degraded if down else healthy
     if identity is None or not identity.bootstrapped:
-        return "False", "Bootstrapping", "the cluster has not been bootstrapped yet"
+        return "False", "Bootstrapping", _bootstrap_message(desired, observed)
     return _available_without_leader(desired, observed)
+
+
+def _bootstrap_message(desired: Desired, observed: Observed) -> str:
+    """Distinguish a new cluster from one that is being created over existing data."""
+    for pvc in observed.inventory.pvcs:
+        holds_data = pvc.identity is not None and pvc.identity.bootstrapped
+        if not pvc.quarantined and (holds_data or pvc.copied or pvc.cluster_uid != desired.uid):
+            return "the cluster has not started from its existing volumes yet"
+    return "the cluster has not been bootstrapped yet"
 
 
 def _available_without_leader(desired: Desired, observed: Observed) -> ConditionState:

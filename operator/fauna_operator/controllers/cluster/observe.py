@@ -34,6 +34,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
+from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import names, parse_template_history
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
 
@@ -202,7 +203,7 @@ async def _with_outdated_key_secrets(
         outdated += (
             item["metadata"]["name"]
             for item in await kube.find("Secret", desired.namespace, selector)
-            if pki.fingerprints(parse.secret_data(item).get("ca.crt", b"")) != ca.trusted
+            if pki.fingerprints(secret_data(item).get("ca.crt", b"")) != ca.trusted
         )
     return msgspec.structs.replace(inventory, outdated_key_secrets=tuple(sorted(outdated)))
 
@@ -231,9 +232,9 @@ async def _read_inventory(
     def own(kind: str) -> list[Object]:
         return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
 
-    secret_data = {item["metadata"]["name"]: parse.secret_data(item) for item in own("Secret")}
+    secrets = {item["metadata"]["name"]: secret_data(item) for item in own("Secret")}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
-    ca_secret = secret_data.get(f"{desired.name}-ca", {})
+    ca_secret = secrets.get(f"{desired.name}-ca", {})
     objects = {
         f"{kind}/{item['metadata']['name']}": item for kind in applied_kinds for item in found[kind]
     }
@@ -258,10 +259,8 @@ async def _read_inventory(
             if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
         ),
         objects=objects,
-        certificates=parse.certificates(desired, secret_data),
-        backup_certificate=pki.stored_certificate(
-            secret_data.get(f"{desired.name}-backup-tls", {})
-        ),
+        certificates=parse.certificates(desired, secrets),
+        backup_certificate=pki.stored_certificate(secrets.get(f"{desired.name}-backup-tls", {})),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),
         server_secret_error=server_secret_error,
@@ -300,7 +299,7 @@ async def _read_client_tls(kube: Kubernetes, desired: Desired) -> tuple[Object |
         return if_own(config_map, desired.name), ""
     if tls.mode == "Secret":
         secret = await kube.get("Secret", namespace, tls.secret.server_secret_name)
-        pair = parse.key_pair(parse.secret_data(secret or {}))
+        pair = parse.key_pair(secret_data(secret or {}))
         if secret is None or pair is None:
             return None, "does not exist" if secret is None else "lacks tls.crt or tls.key"
         return None, pki.key_pair_error(pair, time.time())

@@ -4,7 +4,6 @@ These functions perform no I/O; `observe.py` fetches the objects. Users can edit
 status, so an identity, date or certificate that cannot be parsed is treated as absent.
 """
 
-from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -40,6 +39,7 @@ from fauna_operator.model.root_secrets import (
     RootSecretState,
     parse_root_secrets,
 )
+from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import decode_identity, names
 from fauna_operator.render.ownership import belongs_to_cluster
 
@@ -296,11 +296,6 @@ def key_pair(data: Mapping[str, bytes] | None) -> pki.KeyPair | None:
     if not data or "tls.crt" not in data or "tls.key" not in data:
         return None
     return pki.KeyPair(data["tls.crt"], data["tls.key"])
-
-
-def secret_data(secret: Object) -> dict[str, bytes]:
-    """Return the base64-decoded data of a Secret."""
-    return {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
 
 
 def root_secret(desired: Desired, source: Object | None, own: Iterable[Object]) -> RootSecretState:

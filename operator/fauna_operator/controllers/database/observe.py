@@ -10,7 +10,6 @@ from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster.parse import (
     is_part_of,
     is_ready,
-    secret_data,
     stored_root_secrets,
 )
 from fauna_operator.controllers.database.model import (
@@ -31,6 +30,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Desired
+from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import names
 from fauna_operator.render.ownership import if_own, is_owned_by
 

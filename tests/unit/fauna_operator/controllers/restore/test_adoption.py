@@ -100,6 +100,20 @@ def test_recreated_cluster_continues_with_its_data(replicas: int, bootstrap: Obj
     assert bool(bootstrap) == ("spec.bootstrap.restore is ignored" in event)
 
 
+def test_recreated_cluster_is_never_reported_as_new() -> None:
+    env = ready_cluster()
+    delete_cluster(env)
+    env.put(resource())
+    operator, messages = Operator(env), set()
+
+    for _ in range(5):
+        asyncio.run(operator.tick())
+        messages |= {each["message"] for each in status(env).get("conditions", ())}
+
+    assert "the cluster has not started from its existing volumes yet" in messages
+    assert "the cluster has not been bootstrapped yet" not in messages
+
+
 def test_pod_of_deleted_cluster_on_dead_node_delays_only_its_own_member() -> None:
     env = ready_cluster()
     env.kubelet_down = {3}
