@@ -39,31 +39,35 @@ class BrowserPolicy:
     """The web pages that may use the client port. By default there are none.
 
     `origins` holds results of `parse_origin`. With `is_development`, pages on the loopback address
-    are allowed too, and a public DNS name in the Host header must be one of `hosts`.
+    are allowed too, and a public DNS name in the Host header must be one of `hosts`. With
+    `has_console`, the port serves the web console and allows pages from its own origin.
     """
 
     origins: frozenset[str] = frozenset()
     is_development: bool = False
     hosts: frozenset[str] = frozenset()
+    has_console: bool = False
 
     def refusal(self, headers: dict[str, str]) -> Response | None:
         """Return the 403 response if the request may come from a foreign page."""
         origin = headers.get("origin")
-        if origin is not None and not self._allows_origin(origin):
+        if origin is not None and not self._allows_origin(origin, headers):
             text = (
                 f"Requests from the origin {origin[:200]} are not allowed. Add it with "
                 "--cors-origin, or to spec.server.corsOrigins on Kubernetes."
             )
             return protocol_error(403, "forbidden", text)
         if self.is_development:
-            host = _PORT.sub("", headers.get(":authority", headers.get("host", ""))[:300]).lower()
+            host = _PORT.sub("", _authority(headers))
             if not self._allows_host(host):
                 text = f"Requests for the host {host} are not allowed. Add it with --allow-host."
                 return protocol_error(403, "forbidden", text)
         return None
 
-    def _allows_origin(self, origin: str) -> bool:
+    def _allows_origin(self, origin: str, headers: dict[str, str]) -> bool:
         if origin in self.origins or ANY_ORIGIN in self.origins:
+            return True
+        if self.has_console and _is_same_origin(origin, headers):
             return True
         return self.is_development and _LOOPBACK_ORIGIN.fullmatch(origin) is not None
 
@@ -75,6 +79,21 @@ class BrowserPolicy:
         except ValueError:
             return False
         return True
+
+
+def _authority(headers: dict[str, str]) -> str:
+    return headers.get(":authority", headers.get("host", ""))[:300].lower()
+
+
+def _is_same_origin(origin: str, headers: dict[str, str]) -> bool:
+    """Return whether the request comes from a page that was loaded from the same address.
+
+    Sec-Fetch-Site stays correct behind a proxy that rewrites Host, and a page cannot set it.
+    Browsers send it only over HTTPS and to localhost.
+    """
+    if (site := headers.get("sec-fetch-site")) is not None:
+        return site == "same-origin"
+    return origin in (f"http://{_authority(headers)}", f"https://{_authority(headers)}")
 
 
 def parse_origin(text: str) -> str:

@@ -1,8 +1,9 @@
 """Request routing for the client port, independent of the HTTP version.
 
 Each request is handled by one synchronous call. Its response is passed to `respond` exactly once,
-either immediately or later. Except for `/ping`, no handler runs before `Gate` has checked the
-request's secret. Fauna endpoints that are not implemented return 400 `disabled_feature`.
+either immediately or later. Except for `/ping` and the web console's files, no handler runs before
+`Gate` has checked the request's secret. Fauna endpoints that are not implemented return 400
+`disabled_feature`.
 """
 
 import asyncio
@@ -20,6 +21,7 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
 from faunadb.api.auth.jwt import KeyProvider
+from faunadb.api.console import Console, is_console_path
 from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
@@ -112,6 +114,7 @@ class Routes:
         self._timeout_ms_max = round(query_s * 1000)
         self._database = database
         self._browsers = browsers or BrowserPolicy()
+        self._console = Console(is_enabled=self._browsers.has_console)
         self.authenticator = authenticator
         authenticator.on_change.append(streams.wake_all)
         self.gate = Gate(database, authenticator, keys)
@@ -132,7 +135,7 @@ class Routes:
             return
         origin = request.headers.get("origin")
         send = respond if origin is None else lambda a: respond(with_cors_headers(a, origin))
-        if request.caller is not None or path == "/ping":
+        if request.caller is not None or path == "/ping" or is_console_path(path):
             _contain(send, self._route, path, query_string, request, send)
             return
 
@@ -172,6 +175,8 @@ class Routes:
     ) -> None:
         if path.startswith(SCHEMA_PREFIX) or path == SCHEMA_PREFIX.rstrip("/"):
             self._schema(request, path, query_string, respond)
+        elif is_console_path(path):
+            respond(self._console.response(request.method, path, request.headers))
         elif path.startswith(_UNSUPPORTED_PREFIXES):
             self._unsupported(path, request, respond)
         else:

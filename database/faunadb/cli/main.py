@@ -65,6 +65,9 @@ CORS_ORIGIN_OPTION = click.option(
     help="Origin of web pages that may use the client API, such as https://app.example, or * for "
     "all. Repeat for each origin.",
 )
+NO_CONSOLE_OPTION = click.option(
+    "--no-console", is_flag=True, help="Do not serve the web console at /console/."
+)
 
 
 def main() -> None:
@@ -131,6 +134,7 @@ _jwks_allow_option = click.option(
 )
 @_jwks_allow_option
 @CORS_ORIGIN_OPTION
+@NO_CONSOLE_OPTION
 @click.option(
     "--allow-host",
     "hosts",
@@ -147,6 +151,7 @@ def dev(
     hosts: tuple[str, ...],
     *,
     jwks_allowed: tuple[str, ...],
+    no_console: bool,
 ) -> None:
     """Run a single-member database for local development.
 
@@ -154,7 +159,7 @@ def dev(
     """
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
-    settings = dev_settings(data_dir, listen, secret, jwks_allowed)
+    settings = dev_settings(data_dir, listen, secret, jwks_allowed, has_console=not no_console)
     run_program(lambda: uvloop.run(run_dev(settings, secret, cors_origins, hosts)))
 
 
@@ -215,6 +220,7 @@ def dev(
     "used in place of --root-secret-file.",
 )
 @CORS_ORIGIN_OPTION
+@NO_CONSOLE_OPTION
 @click.option(
     "--api-listen",
     type=ADDRESS,

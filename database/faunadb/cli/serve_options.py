@@ -35,6 +35,7 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),
         recovery=recovery,
         cors_origins=frozenset(options["cors_origins"]),
+        has_console=not options["no_console"],
     )
 
 

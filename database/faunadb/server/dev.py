@@ -49,7 +49,12 @@ class NoPeers:
 
 
 def dev_settings(
-    data_dir: Path, listen: Address, secret: str, jwks_allowed: tuple[str, ...] = ()
+    data_dir: Path,
+    listen: Address,
+    secret: str,
+    jwks_allowed: tuple[str, ...] = (),
+    *,
+    has_console: bool = True,
 ) -> MemberSettings:
     """Return the settings for `faunadb dev`. Exit if clients could not use `secret`."""
     if not is_valid_root_secret(secret):
@@ -62,6 +67,7 @@ def dev_settings(
         name="localhost" if not listen.host or ":" in listen.host else listen.host,
         client_listen=listen,
         tuning=Tuning(jwks_allowed=jwks_allowed),
+        has_console=has_console,
     )
 
 
@@ -82,7 +88,9 @@ async def run_dev(
 ) -> None:
     """Serve until SIGTERM or SIGINT. `origins` and `hosts` extend the `BrowserPolicy`."""
     own_hosts = frozenset(map(str.lower, (settings.client_listen.host, *hosts)))
-    browsers = BrowserPolicy(frozenset(origins), is_development=True, hosts=own_hosts)
+    browsers = BrowserPolicy(
+        frozenset(origins), is_development=True, hosts=own_hosts, has_console=settings.has_console
+    )
     started_s = time.monotonic()
     if warning := exposure_warning(settings, secret):
         click.echo(warning, err=True)

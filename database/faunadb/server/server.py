@@ -96,7 +96,7 @@ class MemberServer:
             self._database,
             authenticator,
             limits,
-            BrowserPolicy(settings.cors_origins),
+            BrowserPolicy(settings.cors_origins, has_console=settings.has_console),
             self._log.audit,
         )
         http_state = self._http_server.state

@@ -77,3 +77,4 @@ class MemberSettings:
     tuning: Tuning = Tuning()
     recovery: RecoverSingle | None = None
     cors_origins: frozenset[str] = frozenset()
+    has_console: bool = True

@@ -34,6 +34,8 @@ from faunadb.api.transport.upload import HEADER_OVERHEAD_BYTES, Upload
 
 _REASONS = {
     200: b"OK",
+    304: b"Not Modified",
+    308: b"Permanent Redirect",
     400: b"Bad Request",
     401: b"Unauthorized",
     403: b"Forbidden",
