@@ -66,8 +66,8 @@ MUTATIONS = (
     Mutation(
         name="program cache is shared between databases",
         file="node/query/program_cache.py",
-        old="key = (query.format, typecheck, schema.scope, schema.version)",
-        new="key = (query.format, typecheck, 0, 0)",
+        old="not typecheck, schema.scope, schema.version)",
+        new="not typecheck, 0, 0)",
         test=f"{SCENARIOS}::test_query_is_compiled_per_database",
     ),
     Mutation(

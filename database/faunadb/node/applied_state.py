@@ -467,7 +467,12 @@ class AppliedState:
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
         prepared = self._engine.programs.prepare(
-            query, view.schema, budget, typechecked=context.typechecked, is_last_use=True
+            query,
+            view.schema,
+            budget,
+            typechecked=context.typechecked,
+            sees_schema=context.sees_schema,
+            is_last_use=True,
         )
         if isinstance(prepared, QueryResponse):
             return prepared

@@ -369,6 +369,11 @@ class Context(msgspec.Struct, frozen=True):
     function_role: str = ""
     capped: bool = False
 
+    @property
+    def sees_schema(self) -> bool:
+        """Whether the context may read the definitions of all collections and functions."""
+        return self.role in SERVER_ROLES
+
     def child(self, **changes: Any) -> "Context":
         """Return a child context with the given fields changed."""
         return msgspec.structs.replace(self, parent=self, depth=self.depth + 1, **changes)

@@ -9,7 +9,6 @@ Note: types share subtrees, so a short query can have a huge type. A type with m
 nodes is replaced by `Any`.
 """
 
-import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -62,6 +61,8 @@ from faunadb.fql.syntax.nodes import (
 from faunadb.fql.syntax.parser import parse_query, parse_type
 from faunadb.fql.syntax.resolve import children
 from faunadb.fql.syntax.unparse import unparse
+from faunadb.fql.typecheck import static_types
+from faunadb.fql.typecheck.arguments import ArgumentTypes
 from faunadb.fql.typecheck.signatures import (
     ARITHMETIC,
     COMPARISONS,
@@ -74,8 +75,6 @@ from faunadb.fql.typecheck.signatures import (
     instance_members,
     module_members,
 )
-from faunadb.fql.wire.request_body import DecodedQuery
-from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
 from faunadb.model.field_types import SCALARS
 from faunadb.model.schema import CollectionDefinition, Schema
 from faunadb.model.values import INT_MAX, INT_MIN, Date, Time, Uuid
@@ -122,18 +121,23 @@ class TypeCheckResult(msgspec.Struct, frozen=True):
 
 
 def type_query(
-    request: DecodedQuery, schema: Schema, budget: Budget | None = None
+    text: str,
+    arguments: ArgumentTypes,
+    schema: Schema,
+    budget: Budget | None = None,
+    *,
+    sees_schema: bool = True,
 ) -> TypeCheckResult:
     """Infer the type of a query, or raise `InvalidQuery` with all type errors found.
 
-    Raises `OverBudget` if `budget` does not allow parsing a signature from the schema.
+    The outcome depends only on `text`, `arguments`, `sees_schema` and the schema's database and
+    version, so a cache must have exactly these in its key. `sees_schema` is false for a caller that
+    may not read definitions. Raises `OverBudget`, which must not be cached.
     """
-    tree = _parsed_query(schema.scope, request.text, len(request.values))
-    checker = _TypeChecker(schema, request.values, budget or Budget())
+    tree = _parsed_query(schema.scope, text, len(arguments.placeholders))
+    checker = _TypeChecker(schema, arguments.placeholders, budget or Budget())
     try:
-        found = checker.infer(
-            tree, {n: checker.value_type(v) for n, v in request.arguments.items()}
-        )
+        found = checker.infer(tree, {n: checker.value_type(v) for n, v in arguments.variables})
     except RecursionError:
         found = ANY
     if checker.errors:
@@ -298,24 +302,11 @@ class _TypeChecker:
         self.errors.append(Diagnostic(message, span, hints=hints))
         return ANY
 
-    def value_type(self, value: Any) -> Type:
+    def value_type(self, value: static_types.Type) -> Type:
         """Return the type of a value that was passed in the request."""
-        match value:
-            case bool():
-                return BOOLEAN
-            case float() if not math.isfinite(value):
-                return NUMBER
-            case int() | float() | str():
-                return TypeLiteral(value, _NO_SPAN)
-            case list():
-                return self.tuple_([self.value_type(item) for item in value])
-            case dict():
-                return self.object_({key: self.value_type(item) for key, item in value.items()})
-            case ModuleArgument(name=name):
-                return self.global_(name) or ANY
-            case DocumentArgument(coll=coll):
-                return TypeName(coll, _NO_SPAN)
-        return _VALUE_TYPES.get(type(value), ANY)
+        if isinstance(value, static_types.Module):
+            return self.global_(value.name) or ANY
+        return _parse_type_text(static_types.type_text(value))
 
     def tuple_(self, parts: list[Type]) -> Type:
         return self.limit_size(TypeTuple(tuple(parts), _NO_SPAN))

@@ -310,7 +310,12 @@ class QueryEngine:
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
         prepared = self.programs.prepare(
-            query, view.schema, budget, typechecked=context.typechecked, is_last_use=True
+            query,
+            view.schema,
+            budget,
+            typechecked=context.typechecked,
+            sees_schema=context.sees_schema,
+            is_last_use=True,
         )
         if isinstance(prepared, QueryResponse):
             return prepared, view

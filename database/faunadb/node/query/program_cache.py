@@ -20,6 +20,7 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.syntax.error_summary import SourceText, summary
+from faunadb.fql.typecheck.arguments import argument_types
 from faunadb.fql.typecheck.checker import TypeCheckResult, type_query
 from faunadb.fql.wire.request_body import InvalidTemplateValue, decode_request
 from faunadb.fql.wire.tagged import Format
@@ -79,23 +80,27 @@ class ProgramCache:
         budget: Budget,
         *,
         typechecked: bool = False,
+        sees_schema: bool = True,
         is_last_use: bool = False,
     ) -> PreparedQuery | QueryResponse:
         """Decode and compile a query, or return an error response if it does not compile.
 
         `typechecked` is the database's setting, which applies if the query does not specify one.
+        `sees_schema` is false if type errors must not reveal the definitions to the caller.
         With `is_last_use`, the decoded request is not kept for another call.
         Raises `InvalidRequest` for a malformed body, and `OverBudget` if `budget` does not allow
         compiling the query or analysing the functions that it may call.
         """
         typecheck = typechecked if query.typecheck_unspecified else query.typecheck
-        key = (query.format, typecheck, schema.scope, schema.version)
+        key = (query.format, typecheck, sees_schema or not typecheck, schema.scope, schema.version)
         body = query.body
         cached = self._prepared.pop(id(body))
         if cached is not None and cached[1] == key:
             return cached[2]
         try:
-            prepared = self._prepare(query, schema, budget, typecheck=typecheck)
+            prepared = self._prepare(
+                query, schema, budget, typecheck=typecheck, sees_schema=sees_schema
+            )
         except INTERNAL_ERRORS as error:
             # Routing compiles a query before `QueryEngine.execute` and its handler are involved.
             self._on_internal_error(error)
@@ -117,14 +122,17 @@ class ProgramCache:
         self._prepared.clear()
 
     def _prepare(
-        self, query: Query, schema: Schema, budget: Budget, *, typecheck: bool
+        self, query: Query, schema: Schema, budget: Budget, *, typecheck: bool, sees_schema: bool
     ) -> PreparedQuery | QueryResponse:
         form, text = _FORMATS[query.format], ""
         try:
             request = decode_request(query.body, form)
             text = request.text
             program = self._compile(text, schema, tuple(request.arguments), budget)
-            checked = type_query(request, schema, budget) if typecheck else None
+            checked = None
+            if typecheck:
+                types = argument_types(request)
+                checked = type_query(text, types, schema, budget, sees_schema=sees_schema)
         except QueryError as error:
             text = error.text if isinstance(error, InvalidTemplateValue) else text
             return error_response(error, summary(error, SourceText(text)), form, schema.version)

@@ -8,7 +8,8 @@ import pytest
 import yaml
 
 from faunadb.fql.syntax.diagnostics import InvalidQuery
-from faunadb.fql.typecheck.checker import type_query
+from faunadb.fql.typecheck.arguments import argument_types
+from faunadb.fql.typecheck.checker import TypeCheckResult, type_query
 from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import decode_tagged
 from faunadb.model.schema import (
@@ -34,10 +35,14 @@ SCHEMA = Schema(0, 0, {P.id: P}, {F.id: F}, {"P": P, "F": F}, {})
 ILL_TYPED = {"{ a: 1 }.b", "if (true) 1 else nope"}  # Fauna's type checker rejects these too
 
 
+def check(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
+    return type_query(request.text, argument_types(request), schema)
+
+
 @pytest.mark.parametrize("case", TABLE, ids=[case["text"] for case in TABLE])
 def test_query_has_expected_static_type_or_errors(case: dict[str, Any]) -> None:
     try:
-        actual: Any = type_query(DecodedQuery(case["text"], (), {}), SCHEMA).type
+        actual: Any = check(DecodedQuery(case["text"], (), {}), SCHEMA).type
     except InvalidQuery as error:
         actual = [diagnostic.message for diagnostic in error.diagnostics]
 
@@ -46,24 +51,24 @@ def test_query_has_expected_static_type_or_errors(case: dict[str, Any]) -> None:
 
 def test_placeholders_and_arguments_have_the_type_of_their_value() -> None:
     program = DecodedQuery("[\0" + "0\0, a]", ({"n": 1.5},), {"a": "x"})
-    assert '[{ n: 1.5 }, "x"]' == type_query(program, SCHEMA).type
+    assert "[{ n: Double }, String]" == check(program, SCHEMA).type
 
 
 def test_returning_a_function_causes_a_warning() -> None:
     """A query that returns a function was probably meant to call it."""
-    (warning,) = type_query(DecodedQuery("x => x", (), {}), SCHEMA).warnings
+    (warning,) = check(DecodedQuery("x => x", (), {}), SCHEMA).warnings
     assert "Function is not called." == warning.message
 
 
 def test_exponentially_growing_type_becomes_any() -> None:
     """Without a limit, these 60 lines would produce a type of size 2**60."""
     lines = ["let a = [1]", *["let a = [a, a]"] * 60, "a"]
-    assert "Any" == type_query(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type
+    assert "Any" == check(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type
 
 
 def test_size_limit_applies_to_the_result_type_of_calls() -> None:
     lines = ["let a = 1", *["let a = [[a, 1], [a]].first()"] * 60, "a"]
-    assert 100_000 > len(type_query(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type)
+    assert 100_000 > len(check(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type)
 
 
 class _Committing(MemoryDatabase):
@@ -88,4 +93,4 @@ def test_successful_specification_queries_pass_the_type_check(topic: Topic, case
         text = text.replace(f"${number}", f"\0{number}\0")
 
     values = tuple(decode_tagged(value) for value in case.values)
-    assert type_query(DecodedQuery(text, values, {}), database.view().schema).type
+    assert check(DecodedQuery(text, values, {}), database.view().schema).type
