@@ -1,6 +1,7 @@
 """The `faunadb` command-line tool, which parses arguments and starts the other packages.
 
     serve, dev                 run a member                main.py, serve_options.py
+    dev --members, --demo      run a local cluster         dev_cluster.py, demo/
     init, status, member, ...  call the admin API          main.py, admin.py
     backup, restore, ...       manage backups              backup_commands.py, backup.py
     archive                    archive the log             backup_commands.py, archive.py

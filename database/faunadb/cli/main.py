@@ -114,8 +114,7 @@ _jwks_allow_option = click.option(
 @commands.command()
 @click.option(
     "--data-dir",
-    default=".faunadb",
-    show_default=True,
+    show_default=".faunadb, or .faunadb-cluster with --members",
     type=click.Path(file_okay=False, path_type=Path),
     help="Data directory. It is created if it does not exist.",
 )
@@ -143,8 +142,20 @@ _jwks_allow_option = click.option(
     help="DNS name by which clients may reach the server. IP addresses, names without a dot and "
     "names under .localhost and .internal are always allowed. Repeat for each name.",
 )
+@click.option(
+    "--demo", is_flag=True, help="Load a sample bookshop, unless the database already has a schema."
+)
+@click.option(
+    "--members",
+    type=click.IntRange(1, 7),
+    default=1,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of members. Several members run as separate processes on consecutive loopback "
+    "addresses, each with the port of --listen and the next two.",
+)
 def dev(
-    data_dir: Path,
+    data_dir: Path | None,
     listen: Address,
     secret: str,
     cors_origins: list[str],
@@ -152,15 +163,54 @@ def dev(
     *,
     jwks_allowed: tuple[str, ...],
     no_console: bool,
+    demo: bool,
+    members: int,
 ) -> None:
-    """Run a single-member database for local development.
+    """Run a database for local development.
 
     Web pages can use it only if they are served from localhost or listed with --cors-origin.
     """
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
-    settings = dev_settings(data_dir, listen, secret, jwks_allowed, has_console=not no_console)
-    run_program(lambda: uvloop.run(run_dev(settings, secret, cors_origins, hosts)))
+    data_dir = data_dir or Path(".faunadb" if members == 1 else ".faunadb-cluster")
+    settings = dev_settings(
+        data_dir,
+        listen,
+        secret,
+        jwks_allowed,
+        origins=cors_origins,
+        hosts=hosts,
+        has_console=not no_console,
+    )
+
+    def on_ready(endpoint: str) -> None:
+        if demo:
+            from faunadb.cli.demo import load_demo  # noqa: PLC0415 - only needed here
+
+            click.echo(load_demo(endpoint, secret))
+        if settings.has_console:
+            click.echo(f"The console is at {endpoint}/console/")
+
+    if members == 1:
+        run_program(lambda: uvloop.run(run_dev(settings, secret, on_ready)))
+    else:
+        from faunadb.cli.dev_cluster import run_dev_cluster  # noqa: PLC0415 - keeps --help fast
+
+        run_program(lambda: run_dev_cluster(settings, members, secret, on_ready))
+
+
+@commands.command(hidden=True)
+@click.argument("parent", type=int)
+@click.argument("settings")
+def dev_member(parent: int, settings: str) -> None:
+    """Run one member for `faunadb dev --members`. Do not run this command by hand."""
+    from faunadb.server.system import die_with_parent  # noqa: PLC0415 - keeps --help fast
+
+    die_with_parent(parent)
+    from faunadb.cli.dev_cluster import decode_settings  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
+
+    run_program(lambda: uvloop.run(serve_member(decode_settings(settings))))
 
 
 @commands.command()

@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 import signal
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import click
@@ -30,6 +30,7 @@ from faunadb.server.settings import Address, MemberSettings, Tuning
 # fixed, so that the directory can be moved
 CLUSTER_ID = hashlib.sha256(b"faunadb dev").digest()[:16]
 DEFAULT_SECRET = "secret"  # noqa: S105 - public; the same as in Fauna's development container
+MEMBERS_FILE = "members.json"  # marks the directory of `faunadb dev --members`
 DRAIN_S = 3.0
 POLL_S = 0.002
 
@@ -55,8 +56,13 @@ def dev_settings(
     jwks_allowed: tuple[str, ...] = (),
     *,
     has_console: bool = True,
+    origins: Iterable[str] = (),
+    hosts: Iterable[str] = (),
 ) -> MemberSettings:
-    """Return the settings for `faunadb dev`. Exit if clients could not use `secret`."""
+    """Return the settings for `faunadb dev`. Exit if clients could not use `secret`.
+
+    `origins` and `hosts` extend the `BrowserPolicy`.
+    """
     if not is_valid_root_secret(secret):
         fail(USAGE, "usage", f"--secret: {ROOT_KEY_FORMAT}")
     return MemberSettings(
@@ -68,6 +74,9 @@ def dev_settings(
         client_listen=listen,
         tuning=Tuning(jwks_allowed=jwks_allowed),
         has_console=has_console,
+        cors_origins=frozenset(origins),
+        is_development=True,
+        allowed_hosts=frozenset(map(str.lower, (listen.host, *hosts))),
     )
 
 
@@ -83,13 +92,16 @@ def exposure_warning(settings: MemberSettings, secret: str) -> str:
     )
 
 
-async def run_dev(
-    settings: MemberSettings, secret: str, origins: Iterable[str], hosts: Iterable[str]
-) -> None:
-    """Serve until SIGTERM or SIGINT. `origins` and `hosts` extend the `BrowserPolicy`."""
-    own_hosts = frozenset(map(str.lower, (settings.client_listen.host, *hosts)))
+async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str], None]) -> None:
+    """Serve until SIGTERM or SIGINT. `on_ready` gets the server's URL, on another thread."""
+    if (settings.data_dir / MEMBERS_FILE).exists():
+        detail = f"{settings.data_dir} belongs to a cluster; add --members or change --data-dir"
+        fail(USAGE, "usage", detail)
     browsers = BrowserPolicy(
-        frozenset(origins), is_development=True, hosts=own_hosts, has_console=settings.has_console
+        settings.cors_origins,
+        settings.is_development,
+        settings.allowed_hosts,
+        has_console=settings.has_console,
     )
     started_s = time.monotonic()
     if warning := exposure_warning(settings, secret):
@@ -117,6 +129,7 @@ async def run_dev(
         database.running = running
         port = await http_server.start(settings.client_listen.host, settings.client_listen.port)
         address = Address(settings.client_listen.host or "localhost", port)
+        await asyncio.to_thread(on_ready, f"http://{address}")
         click.echo(
             f"faunadb dev is ready after {time.monotonic() - started_s:.2f} s: "
             f"http://{address}  data in {settings.data_dir}"

@@ -56,7 +56,7 @@ class _Recorded(msgspec.Struct, frozen=True):
     generation: int
 
 
-def read_root_secrets(path: Path) -> RootSecretSet:
+def read_root_secrets(path: Path, *, allow_weak: bool = False) -> RootSecretSet:
     """Read and validate a root secret file. Raises `InvalidRootSecrets`."""
     try:
         with path.open("rb") as file:
@@ -73,11 +73,11 @@ def read_root_secrets(path: Path) -> RootSecretSet:
     else:
         lines = [line.strip() for line in content.decode(errors="replace").split("\n")]
         found = RootSecretSet(0, tuple(RootSecret(line) for line in lines if line))
-    _validate(found)
+    _validate(found, allow_weak=allow_weak)
     return found
 
 
-def _validate(found: RootSecretSet) -> None:
+def _validate(found: RootSecretSet, *, allow_weak: bool = False) -> None:
     if not 1 <= len(found.secrets) <= SECRETS_MAX:
         raise InvalidRootSecrets(
             f"expected between 1 and {SECRETS_MAX} root secrets, found {len(found.secrets)}"
@@ -87,7 +87,7 @@ def _validate(found: RootSecretSet) -> None:
     for each in found.secrets:
         if not is_valid_root_secret(each.secret):
             raise InvalidRootSecrets(ROOT_KEY_FORMAT)
-        if weakness := root_secret_weakness(each.secret):
+        if not allow_weak and (weakness := root_secret_weakness(each.secret)):
             raise InvalidRootSecrets(weakness)
 
 
@@ -105,12 +105,15 @@ class RootSecrets:
         authenticator: Authenticator,
         logger: Logger,
         now: Callable[[], float] = time.time,
+        *,
+        allow_weak: bool = False,
     ) -> None:
         self._path, self._files, self._authenticator = path, files, authenticator
+        self._allow_weak = allow_weak
         self._logger, self._now = logger, now
         self._recorded = self._required = _read_generation(files)
         self._may_record, self._recording = False, asyncio.Lock()
-        self._loaded = self._in_file = read_root_secrets(path)
+        self._loaded = self._in_file = read_root_secrets(path, allow_weak=allow_weak)
         self.initial = self._in_file.secrets[0].secret  # the first one in the file at startup
         self._accepted: tuple[str, ...] = ()
         self.file_error = ""
@@ -154,7 +157,9 @@ class RootSecrets:
         """Drop the secrets that have expired, and load the file if it has changed."""
         self._load(self._loaded)
         try:
-            found = await asyncio.to_thread(read_root_secrets, self._path)
+            found = await asyncio.to_thread(
+                read_root_secrets, self._path, allow_weak=self._allow_weak
+            )
         except InvalidRootSecrets as error:
             if self.file_error != str(error):
                 self._logger.event(

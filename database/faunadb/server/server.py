@@ -70,10 +70,15 @@ class MemberServer:
         authenticator = Authenticator()
         assert settings.root_secret_file is not None
         try:
-            read_root_secrets(settings.root_secret_file)  # before the data directory is touched
+            # before the data directory is touched
+            read_root_secrets(settings.root_secret_file, allow_weak=settings.is_development)
             self._context = MemberContext(DirectoryOpener(settings))
             self._root_secrets = RootSecrets(
-                settings.root_secret_file, self._context.opener.files, authenticator, self._log
+                settings.root_secret_file,
+                self._context.opener.files,
+                authenticator,
+                self._log,
+                allow_weak=settings.is_development,
             )
         except InvalidRootSecrets as error:
             fail(USAGE, "usage", f"{settings.root_secret_file}: {error}")
@@ -96,7 +101,12 @@ class MemberServer:
             self._database,
             authenticator,
             limits,
-            BrowserPolicy(settings.cors_origins, has_console=settings.has_console),
+            BrowserPolicy(
+                settings.cors_origins,
+                settings.is_development,
+                settings.allowed_hosts,
+                has_console=settings.has_console,
+            ),
             self._log.audit,
         )
         http_state = self._http_server.state

@@ -58,7 +58,7 @@ class Tuning:
 
 @dataclass(frozen=True)
 class MemberSettings:
-    """The settings of one member. `faunadb dev` has no files, admin port or peer port."""
+    """The settings of one member. A lone `faunadb dev` has no files, admin port or peer port."""
 
     data_dir: Path
     cluster_id: bytes
@@ -78,3 +78,6 @@ class MemberSettings:
     recovery: RecoverSingle | None = None
     cors_origins: frozenset[str] = frozenset()
     has_console: bool = True
+    # Set for `faunadb dev`, which accepts a weak root secret and therefore checks the Host header.
+    is_development: bool = False
+    allowed_hosts: frozenset[str] = frozenset()

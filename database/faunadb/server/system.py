@@ -1,8 +1,20 @@
-"""The operating system's clock and randomness, as implementations of `ports`."""
+"""The operating system's clock and randomness, which implement `ports`, and process lifetime."""
 
+import ctypes
 import os
 import random
+import signal
+import sys
 import time
+
+_PR_SET_PDEATHSIG = 1
+
+
+def die_with_parent(parent: int) -> None:
+    """Have the kernel kill this process when process `parent` exits. Exit if it already has."""
+    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:
+        sys.exit()
 
 
 class SystemClock:

@@ -14,7 +14,6 @@ Note: standard output carries protocol frames. Nothing else may be printed there
 import ctypes
 import os
 import resource
-import signal
 import sys
 import threading
 import time
@@ -49,14 +48,13 @@ from faunadb.node.workers.protocol import (
 )
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.memory import configure_collector, worker_limits
-from faunadb.server.system import SystemClock, SystemRandom
+from faunadb.server.system import SystemClock, SystemRandom, die_with_parent
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf
 
 _CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
-_PR_SET_PDEATHSIG = 1
 _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_S_MAX = 0.01
@@ -64,9 +62,7 @@ _SLEEP_S_MAX = 0.01
 
 def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
     """Evaluate jobs until standard input is closed. The input starts with the cursor key."""
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != parent:
-        return
+    die_with_parent(parent)
     bytes_max = worker_limits(len(os.sched_getaffinity(parent))).bytes_max
     data_bytes_max = STACK_BYTES_DEEP + bytes_max
     MEMO.bytes_max = bytes_max // 2  # while a job runs; it must not compile its code repeatedly
