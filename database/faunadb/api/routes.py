@@ -26,6 +26,7 @@ from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
+from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, PingScope, no_audit
 from faunadb.api.responses import Response, error_response, protocol_error, query_response
@@ -179,6 +180,10 @@ class Routes:
             respond(self._console.response(request.method, path, request.headers))
         elif path.startswith(_UNSUPPORTED_PREFIXES):
             self._unsupported(path, request, respond)
+        elif is_probe(request.method, path, request.body):
+            self._probe(request, respond)
+        elif (request.method, path) in UNSUPPORTED_RESPONSES:
+            respond(UNSUPPORTED_RESPONSES[request.method, path])
         else:
             respond(protocol_error(404, "not_found", "Not found"))
 
@@ -208,6 +213,14 @@ class Routes:
             respond(schema_response(schema_request, outcome, colors=colors))
 
         request.cancel = self._database.submit(query, reply)
+
+    def _probe(self, request: Request, respond: Respond) -> None:
+        try:
+            query = Query(b'{"query":"null"}', caller=self._caller(request))
+        except FaunaError as error:
+            respond(probe_response(error))
+            return
+        request.cancel = self._database.submit(query, lambda each: respond(probe_response(each)))
 
     def _environment(self, request: Request, respond: Respond) -> None:
         try:
