@@ -129,7 +129,6 @@ spec:
                         The longest time that a query may take, such as `5s`, whatever timeout its
                         client requests.
                       type: string
-                      maxLength: 18
                       pattern: '^([0-9]{1,5}[hms]){1,3}$'
                       maxLength: 18
                       x-kubernetes-validations:
