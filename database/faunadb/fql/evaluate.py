@@ -37,6 +37,7 @@ from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.wire.result import IdResult, Result
 from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
+from faunadb.model.schema import SystemCollection
 from faunadb.model.values import Date, Long, Ref, Time
 
 STEPS_PER_COMPUTE_OP = 50
@@ -239,6 +240,9 @@ def _definition(rt: Runtime, system: int, name: str, description: str) -> Doc:
     doc = Doc(system, 0, name=name, author=rt.context)
     if read(rt, doc) is None and missing_cause(rt, doc) == "not found":
         raise InvalidValue(f"no such {description} '{name}'")
+    # A client must be able to write back a stored `X.definition` that it has read.
+    if system <= SystemCollection.FUNCTION and doc.id and name in rt.schema.names:
+        doc.stored_as = Ref(system, doc.id)
     return doc
 
 

@@ -35,13 +35,17 @@ ROOT = 0  # The number of the root database.
 USER_COLLECTION_MIN = 1024
 USER_COLLECTION_MAX = 32767
 INDEX_MIN = 32768
+# The version of the rules by which a document's index entries are derived. An index keeps the rules
+# that it was built with, because a write must find the entries of the version that it replaces.
+# Under version 1, `mva` ignores nested arrays and the path `.data` is an ordinary field.
+ENTRY_RULES_VERSION = 2
 
 
 class Path(msgspec.Struct, frozen=True):
     """A parsed field path: `.a["b c"][0]` has the parts ("a", "b c", 0)."""
 
     parts: tuple[str | int, ...]
-    mva: bool = False  # Multi-value attribute: each array element gets its own index entry.
+    mva: bool = False  # Multi-value attribute: each array element, at any depth, gets an entry.
 
 
 class IndexValue(msgspec.Struct, frozen=True):
@@ -69,6 +73,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     collation: int  # The version of the string collation in its keys.
     unique: bool = False  # True if the index enforces a unique constraint on `terms`.
     since_us: int = 0  # When its build finished. Its entries are incomplete before that.
+    rules: int = ENTRY_RULES_VERSION
 
     @cached_property
     def paths(self) -> tuple[Path, ...]:
@@ -84,7 +89,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     def field_names(self) -> tuple[str, ...] | None:
         """The field of each of `paths`, or None if one is nested or refers to metadata."""
         names = tuple([str(path.parts[0]) for path in self.paths if len(path.parts) == 1])
-        is_flat = len(names) == len(self.paths) and {"id", "ts", "ttl"}.isdisjoint(names)
+        is_flat = len(names) == len(self.paths) and {"id", "ts", "ttl", "data"}.isdisjoint(names)
         return names if is_flat else None
 
 
@@ -167,6 +172,9 @@ KEYS = _indexed_system_collection(
 SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
     coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS)
 }
+
+# The system collections whose documents a field type can refer to, by type name.
+SECRET_TYPES: Mapping[str, int] = {coll.name: coll.id for coll in (KEYS, TOKENS, CREDENTIALS)}
 
 
 class FunctionDefinition(msgspec.Struct, frozen=True):

@@ -173,3 +173,18 @@ def resolved(value: Value, time: Time) -> Value:
     if isinstance(value, list):
         return [resolved(item, time) for item in value]
     return value
+
+
+def flattened(items: list[Value]) -> list[Value]:
+    """Return the elements of an array, with each nested array replaced by its own elements."""
+    if list not in map(type, items):
+        return items
+    found: list[Value] = []
+    pending = items[::-1]
+    while pending:
+        item = pending.pop()
+        if isinstance(item, list):
+            pending += reversed(item)
+        else:
+            found.append(item)
+    return found

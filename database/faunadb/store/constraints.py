@@ -3,28 +3,41 @@
 A constraint's backing index has one entry per document and tuple, so a tuple is free if its key
 range contains no other document. The check scans that range, which adds it to the read set. A
 concurrent insert of the same tuple (a phantom) therefore causes a conflict.
+
+Note: only the entries that a write adds are checked. Duplicates that are older than the constraint
+can therefore still be updated.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import IndexDefinition
 from faunadb.store.buffer import Buffer
-from faunadb.store.keyspace import keys
+from faunadb.store.index_entries import Entry
+from faunadb.store.keyspace import keys, mvcc
 
 ConstraintFailure = tuple[tuple[tuple[str | int, ...], ...], str]
 
 
 def check_unique(
-    doc_id: int, prefixes: Iterable[tuple[IndexDefinition, Iterable[bytes]]], buffer: Buffer
+    doc_id: int,
+    prefixes: Iterable[tuple[IndexDefinition, Iterable[bytes]]],
+    stored: Mapping[bytes, Entry],
+    buffer: Buffer,
 ) -> None:
     """Raise `constraint_failure` if another live document has the same terms in a unique index.
 
-    `prefixes` pairs each unique index with the entry prefixes of the document `doc_id`.
+    `prefixes` pairs each unique index with the entry prefixes of the document `doc_id`. `stored`
+    holds the entries that the document had before the query.
     """
     failures: list[ConstraintFailure] = []
     for index, entries in prefixes:
         for prefix in entries:
+            # An earlier write of this query may have released the entry.
+            if prefix in stored and mvcc.is_live(
+                buffer.own.get(prefix, stored[prefix]).raw, buffer.ts
+            ):
+                continue
             if _is_taken(prefix[: keys.TERMS_HEAD_BYTES], doc_id, buffer):
                 paths = tuple(path.parts for path in index.terms)
                 failures.append((paths, "Failed unique constraint"))

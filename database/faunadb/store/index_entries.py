@@ -2,7 +2,7 @@
 
 A document has one entry for each distinct combination of its terms and values, except for
 combinations in which every term is null. A multi-value (`mva`) path contributes each element of its
-array. An index without terms contains every document.
+array, and of the arrays nested in it. An index without terms contains every document.
 
 The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
 timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
@@ -14,7 +14,7 @@ timestamp of an uncommitted version.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import product
+from itertools import product, repeat
 from math import prod
 
 import msgspec
@@ -22,7 +22,7 @@ import msgspec
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Path
-from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, resolved
+from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, flattened, resolved
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
@@ -101,7 +101,7 @@ def compute_entries(
     Raises `invalid_request` if there are too many entries or one is too large.
     """
     if (names := index.field_names) is None or context.coll.computed_fields:
-        row = [_value_at(context, path.parts, document) for path in index.paths]
+        row = [_value_at(context, index, path.parts, document) for path in index.paths]
     else:
         row = [*map(document.data.get, names)]
     return entries_for(context, index, row, document.id, document.ttl)
@@ -116,7 +116,7 @@ def entries_for(
     terms: Iterable[Sequence[Value]] = (row[:term_count],)
     values: Iterable[list[Value]] = (row[term_count:],)
     if list in map(type, row):
-        columns = [*map(_column, index.paths, row)]
+        columns = [*map(_column, repeat(index), index.paths, row)]
         _check_count(index, doc_id, columns)
         terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
@@ -160,10 +160,10 @@ def _too_large(key: bytes) -> QueryError:
     )
 
 
-def _column(path: Path, value: Value) -> list[Value]:
+def _column(index: IndexDefinition, path: Path, value: Value) -> list[Value]:
     """Return the value of `path` in a list, or the distinct elements of an `mva` array."""
     if path.mva and isinstance(value, list):
-        return _distinct(value) or [None]
+        return _distinct(flattened(value) if index.rules > 1 else value) or [None]
     return [value]
 
 
@@ -171,11 +171,13 @@ def _distinct(values: list[Value]) -> list[Value]:
     return list({encode_value(keys.canonical(value)): value for value in values}.values())
 
 
-def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
+def _value_at(
+    context: IndexContext, index: IndexDefinition, path: tuple[str | int, ...], document: Document
+) -> Value:
     first, rest = path[0], path[1:]
     if first in _META:
         return None if rest else _META[first](document)
-    if first == "data" and rest:
+    if first == "data" and (rest or index.rules > 1):
         return _get_path(document.data, rest)
     for field in context.coll.computed_fields:
         if field.name == first:

@@ -3,13 +3,15 @@
 An index is reused if its entries would stay the same. This is the case if its shape is unchanged,
 or differs only by a migration that moves fields. An index built for the staged schema is reused if
 the migration matches the staged one. All other indexes must be built, and so must an index whose
-values were sorted with another collation version.
+values were sorted with another collation version. An index with earlier entry rules is rebuilt only
+if that needs no downtime: in a small collection, or for a staged schema.
 
 Note: a unique constraint is enforced only for the documents in its index. A complete unique index
 must therefore not be replaced with one that is still building, except in a staged schema, which is
 not enforced yet.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -23,12 +25,13 @@ from faunadb.model.migration_steps import (
     equal_except_defaults,
     source_path,
 )
-from faunadb.model.schema import IndexStatus, IndexValue, Path
+from faunadb.model.schema import ENTRY_RULES_VERSION, IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
 
 Backing = dict[str, Any]  # One item of a definition's `$backing` field.
+_WORD = re.compile(r"\w+")
 
 
 def backing_indexes(data: Fields) -> list[Backing]:
@@ -58,18 +61,35 @@ class ReusableIndexes:
         self._staged = _by_shape(backing_indexes(staged)) if self.is_staged else {}
         self._before = _by_shape(backing_indexes(before))
         self._former_definition = before
-        computed = after.get("computed_fields")
-        self._computed = computed if isinstance(computed, dict) else {}
+        self._computed = _computed_fields(after)
 
-    def find(self, shape: Shape) -> Backing | None:
-        """Return an existing index with the same entries as `shape`, or None."""
-        found = self._staged.get(shape.key)
+    def find(self, shape: Shape, *, upgrade: bool) -> Backing | None:
+        """Return an existing index with the same entries as `shape`, or None.
+
+        With `upgrade`, an index whose entries differ under the current rules is not returned.
+        """
+        found, former = self._staged.get(shape.key), staged_definition(self._former_definition)
         if found is None:
             key = self._former_key(shape) if self.steps else shape.key
-            found = None if key is None else self._before.get(key)
+            found, former = None if key is None else self._before.get(key), self._former_definition
         if found is None or (shape.values and found["collation"] != COLLATION_VERSION):
             return None
+        paths = (*shape.terms, *(value.path for value in shape.values))
+        is_outdated = found.get("rules", 1) != ENTRY_RULES_VERSION and any(
+            path.mva or path.parts == ("data",) for path in paths
+        )
+        if (upgrade and is_outdated) or self._may_compute_differently(paths, former):
+            return None
         return {**found, "shape": shape.key}
+
+    def _may_compute_differently(self, paths: Sequence[Path], former: Fields) -> bool:
+        """Return True if an indexed body mentions an added or removed computed field.
+
+        An indexed computed field can read stored fields only.
+        """
+        changed = self._computed.keys() ^ _computed_fields(former).keys()
+        used = [self._computed[name] for path in paths if (name := path.parts[0]) in self._computed]
+        return any(not changed.isdisjoint(_WORD.findall(field["body"])) for field in used)
 
     def check_unique_constraints(
         self, new_shapes: Sequence[Shape], backing: Mapping[bytes, Backing]
@@ -121,6 +141,11 @@ class ReusableIndexes:
         head, parts = (path.parts[:1], path.parts[1:]) if first == "data" else ((), path.parts)
         found = source_path(parts, self.steps) if parts else None
         return None if found is None else msgspec.structs.replace(path, parts=(*head, *found))
+
+
+def _computed_fields(data: Fields) -> Mapping[Any, Any]:
+    computed = data.get("computed_fields")
+    return computed if isinstance(computed, dict) else {}
 
 
 def _by_shape(items: Sequence[Backing]) -> Mapping[bytes, Backing]:

@@ -3,7 +3,7 @@
 A definition is a document in a system collection. The store adds internal fields to collection
 definitions, which `visible` hides from queries:
 
-    $backing   [{id, shape, status, collation, since}]: the physical indexes, one per shape
+    $backing   [{id, shape, status, collation, rules, since}]: the physical indexes, one per shape
     $floor     the time in microseconds before which history is gone, despite `history_days`
     $steps     [{before, steps}]: the migrations for versions older than `before`
     $staged    the fields of the staged definition, with its own $backing and $steps
@@ -23,8 +23,10 @@ import msgspec
 
 from faunadb.cache import SizedCache
 from faunadb.model.codec import encode_value
+from faunadb.model.field_paths import parse_path
 from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
+    ENTRY_RULES_VERSION,
     SYSTEM_INDEXED,
     CheckDefinition,
     CollectionDefinition,
@@ -268,6 +270,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         collation=backing["collation"],
         unique=shape.unique,
         since_us=since.micros if isinstance(since, Time) else 0,
+        rules=backing.get("rules", 1),
     )
 
 
@@ -311,44 +314,9 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
         "shape": shape.key,
         "status": status.value,
         "collation": COLLATION_VERSION,
+        "rules": ENTRY_RULES_VERSION,
         "since": TRANSACTION_TIME,
     }
-
-
-def parse_path(text: str) -> tuple[str | int, ...]:
-    """Split a validated field path such as `.a["b c"][0]`. The leading dot is optional."""
-    parts: list[str | int] = []
-    offset = 0
-    while offset < len(text):
-        if text[offset] == "[":
-            end = _bracket_end(text, offset)
-            inner = text[offset + 1 : end].strip()
-            parts.append(_unquoted(inner) if inner[:1] in "\"'" else int(inner))
-            offset = end + 1
-            continue
-        offset += text[offset] == "."
-        end = min(
-            (i for i in (text.find(".", offset), text.find("[", offset)) if i >= 0),
-            default=len(text),
-        )
-        if end > offset:
-            parts.append(text[offset:end].strip())
-        offset = max(end, offset)
-    return tuple(parts)
-
-
-def _bracket_end(text: str, offset: int) -> int:
-    quote = text[offset + 1] if text[offset + 1 : offset + 2] in ("'", '"') else ""
-    if not quote:
-        return text.index("]", offset)
-    end = offset + 2
-    while text[end] != quote:
-        end += 2 if text[end] == "\\" else 1
-    return text.index("]", end)
-
-
-def _unquoted(text: str) -> str:
-    return text[1:-1].replace('\\"', '"').replace("\\'", "'").replace("\\\\", "\\")
 
 
 def _term(item: Any) -> Path:

@@ -366,7 +366,9 @@ class QueryView:
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         state = self._begin_write(coll, prefix)
         state.deleted = False
-        entries = self._entries(coll, Document(coll.id, doc_id, None, data, ttl), enforce=True)
+        entries = self._entries(
+            coll, Document(coll.id, doc_id, None, data, ttl), state.base_entries
+        )
         state.replace(self._buffer, prefix, Entry(raw, None), entries)
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
@@ -406,9 +408,15 @@ class QueryView:
         return state
 
     def _entries(
-        self, coll: CollectionDefinition, document: Document, *, enforce: bool = False
+        self,
+        coll: CollectionDefinition,
+        document: Document,
+        stored: dict[bytes, Entry] | None = None,
     ) -> dict[bytes, Entry]:
-        """Return the index entries of a version. With `enforce`, check the unique constraints.
+        """Return the index entries of a version.
+
+        Unless `stored` is None, check the unique constraints. It holds the document's entries from
+        before the query.
 
         This includes the indexes that exist only in the staged schema. A document that such an
         index cannot hold makes the write fail, unless the index build has already failed.
@@ -420,11 +428,11 @@ class QueryView:
             found = compute_entries(context, index, document)
             if coll.computed_fields and document.ts is None:
                 self._check_time_independent(context, index, document, found)
-            if index.unique and enforce:
+            if index.unique and stored is not None:
                 by_index.append((index, found))
             entries |= found
         if by_index:
-            check_unique(document.id, by_index, self._buffer)
+            check_unique(document.id, by_index, stored or {}, self._buffer)
         if (staged := coll.staged) is not None and staged.indexes:
             entries |= self._entries(staged, as_staged(staged, document))
         return entries

@@ -27,8 +27,8 @@ def _reraise(error: Exception) -> None:
 class EngineStore:
     """One member without Raft. Each request advances its clock by exactly one second.
 
-    `who` is a scope of the root secret, such as "server" or "@role/R", or the secret of a key or
-    token.
+    `who` is a scope of the root secret, such as "server", "child:admin" or "@role/R", or the
+    secret of a key or token.
     """
 
     def __init__(self) -> None:
@@ -103,7 +103,8 @@ def _budget() -> Budget:
 
 def _caller(who: str) -> Caller:
     claim = decode_secret(who)
-    return Caller(who) if claim is None else Caller("", claim=claim)
+    *path, role = who.split(":")
+    return Caller(role, tuple(path)) if claim is None else Caller("", claim=claim)
 
 
 def _decoded(response: QueryResponse, ts: int) -> dict[str, Any]:

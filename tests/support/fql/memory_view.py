@@ -32,6 +32,7 @@ from faunadb.model.values import (
     TransactionTime,
     Uuid,
     Value,
+    flattened,
     resolved,
 )
 from faunadb.store.index_reuse import with_steps
@@ -282,7 +283,9 @@ class MemoryView:
         for index in coll.indexes:
             if not index.unique:
                 continue
-            new_terms = [terms for terms, _ in _entries(index, new)]
+            old = self.get(coll.id, new.id)
+            held = [] if old is None else [terms for terms, _ in _entries(index, old)]
+            new_terms = [terms for terms, _ in _entries(index, new) if terms not in held]
             for other in self._documents(coll.id, None):
                 if other.id != new.id and any(
                     terms in new_terms for terms, _ in _entries(index, other)
@@ -388,7 +391,7 @@ def _column(document: Document, path: Path) -> list[Value]:
         else:
             value = None
     if path.mva and isinstance(value, list):
-        return value or [None]
+        return flattened(value) or [None]
     return [value]
 
 

@@ -29,8 +29,16 @@ from faunadb.fql.syntax.nodes import Span
 _QUOTED = re.compile("`([^`]+)`")
 
 
+def run_deferred_checks(rt: Runtime) -> None:
+    """Raise `constraint_failure` if a function or key refers to a missing role or database."""
+    checks, rt.deferred_checks = rt.deferred_checks, ()
+    for check in checks:
+        check()
+
+
 def check_schema(rt: Runtime) -> None:
     """Raise `invalid_schema` if the current query left the schema inconsistent."""
+    run_deferred_checks(rt)
     errors = find_schema_errors(rt)
     if errors:
         # Locating the errors prints and parses every definition. Validation has just read them.
@@ -48,6 +56,7 @@ def check_schema(rt: Runtime) -> None:
 
 def check_files(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
     """Raise `InvalidSchemaFiles` with every error if the pushed schema is inconsistent."""
+    run_deferred_checks(rt)
     errors = find_schema_errors(rt)
     if errors:
         raise InvalidSchemaFiles(_render_errors(errors, parsed, files))

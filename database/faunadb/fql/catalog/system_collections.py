@@ -9,6 +9,7 @@ cannot be used by name until the next query.
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 from zlib import crc32
 
@@ -27,12 +28,12 @@ from faunadb.fql.catalog.validate import (
     check_collection_code,
     check_database,
     check_function,
-    check_key,
     check_role,
     check_secret_owner,
     check_unique_name,
+    reference_failures,
 )
-from faunadb.fql.catalog.validate_collection import check_collection
+from faunadb.fql.catalog.validate_collection import check_collection, with_stored_paths
 from faunadb.fql.catalog.validate_schema import charge_schema_change
 from faunadb.fql.documents.field_types import check_value, parsed_type
 from faunadb.fql.documents.writes import (
@@ -46,7 +47,13 @@ from faunadb.fql.documents.writes import (
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
 from faunadb.fql.runtime.budget import READ_STEPS, STEPS_OFF_LOOP
-from faunadb.fql.runtime.documents import RESERVED_FIELDS, document_value, not_found_error, read
+from faunadb.fql.runtime.documents import (
+    RESERVED_FIELDS,
+    document_value,
+    find_definition,
+    not_found_error,
+    read,
+)
 from faunadb.fql.runtime.errors import (
     ConstraintFailure,
     constraint_error,
@@ -119,7 +126,6 @@ _CHECKS: dict[int, Callable[[Runtime, Fields, Document | None], list[ConstraintF
     SystemCollection.ROLE: check_role,
     SystemCollection.ACCESS_PROVIDER: check_access_provider,
     SystemCollection.DATABASE: check_database,
-    SystemCollection.KEY: check_key,
     SystemCollection.TOKEN: check_secret_owner,
     SystemCollection.CREDENTIAL: check_secret_owner,
 }
@@ -165,7 +171,21 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
     if coll == SystemCollection.FUNCTION:
         stored = _with_writer(rt, stored, data)
     write(rt, doc, stored)
+    _check_references_later(rt, doc, "create", subject)
     return doc
+
+
+def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) -> None:
+    """Require the role or database of a function or key to exist at the end of the query."""
+
+    def check() -> None:
+        document = rt.view.get(doc.coll, doc_id)
+        if document is not None and (failures := reference_failures(rt, document.data)):
+            raise constraint_error(action, subject, failures)
+
+    doc_id = doc.id
+    if doc.coll in (SystemCollection.FUNCTION, SystemCollection.KEY):
+        rt.deferred_checks += (check,)
 
 
 def _with_writer(rt: Runtime, stored: Fields, given: Fields) -> Fields:
@@ -216,7 +236,7 @@ def validate_definition(
         for key in _READ_ONLY
         if stored.get(key) is not None and stored[key] != before.get(key)
     ]
-    if not failures:
+    if not failures and coll in _CHECKS:
         failures += _CHECKS[coll](rt, stored, old)
     if not failures and coll == SystemCollection.COLLECTION:
         failures += check_collection_code(rt, stored, before)
@@ -224,13 +244,13 @@ def validate_definition(
         raise constraint_error(action, subject, failures)
     if coll in _UNIQUE_NAMES:
         check_unique_name(rt, coll, stored, old)
-    return without_status(coll, stored)
+    if coll == SystemCollection.COLLECTION:
+        return without_status(with_stored_paths(stored))
+    return stored
 
 
-def without_status(coll: int, stored: Fields) -> Fields:
+def without_status(stored: Fields) -> Fields:
     """Remove the `status` of indexes and constraints, which is reported but never stored."""
-    if coll != SystemCollection.COLLECTION:
-        return stored
     for index in stored.get("indexes", {}).values():
         index.pop("status", None)
     for item in stored.get("constraints", ()):
@@ -304,8 +324,8 @@ def describe_definition(rt: Runtime, doc: Doc) -> str:
     return f"{coll} with id {doc.id}" if doc.name is None else f"{coll} `{doc.name}`"
 
 
-def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
-    """Merge `data` into a definition or secret, or overwrite it if `replace` is true."""
+def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence[str] = ()) -> Doc:
+    """Merge `data` into a definition or secret, or `replace` all of its fields except `keep`."""
     check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
     document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
@@ -313,9 +333,9 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
     hidden = {key: value for key, value in document.data.items() if key in _INTERNAL_FIELDS}
     base = {key: value for key, value in document.data.items() if key not in _INTERNAL_FIELDS}
     merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
-    for generated in ("global_id", "audience"):
-        if generated in base:
-            merged.setdefault(generated, base[generated])
+    for kept in ("global_id", "audience", *keep):
+        if kept in base:
+            merged.setdefault(kept, base[kept])
     if data.get("history_days", 0) is None:
         merged["history_days"] = None
     stored = (
@@ -334,11 +354,17 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
     if doc.coll == SystemCollection.FUNCTION:
         stored = _with_writer(rt, stored, data)
     write(rt, updated, stored, migration_steps(rt, stored, document))
+    _check_references_later(rt, updated, "update", describe_definition(rt, doc))
+    rt.former_names |= _names(document)
     if doc.name is not None and stored["name"] != document.data["name"]:
         own_writes = rt.own_writes  # The number of roles and keys that change stays hidden.
         rename_references(rt, doc.coll, str(document.data["name"]), stored["name"])
         rt.own_writes = own_writes
     return updated
+
+
+def _names(document: Document) -> set[str]:
+    return {str(document.data[key]) for key in ("name", "alias") if key in document.data}
 
 
 _REFERENCING_FIELDS: dict[int, tuple[tuple[int, str], ...]] = {
@@ -369,10 +395,7 @@ def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
             before = other.data.get(field)
             after = _renamed(before, old, new)
             if after != before:
-                rt.view.catalog.put_definition(
-                    referrer_coll, other.id, {**other.data, field: after}
-                )
-                record_write(rt)
+                write(rt, Doc(referrer_coll, other.id), {**other.data, field: after})
 
 
 def _renamed(value: Any, old: str, new: str) -> Any:
@@ -387,16 +410,23 @@ def _renamed(value: Any, old: str, new: str) -> Any:
 
 
 def delete(rt: Runtime, doc: Doc) -> Doc:
-    """Delete a definition or secret. Raises `constraint_failure` for any `deletion_failures`."""
+    """Delete a definition or secret.
+
+    Raises `constraint_failure` for a collection in protected mode. A role must be unused by the end
+    of the query.
+    """
     check_write_allowed(rt, "delete", "delete", doc.coll)
     document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
         raise not_found_error(rt, doc)
     authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
-    failures = deletion_failures(rt, doc, str(document.data.get("name", "")))
-    if failures:
-        raise constraint_error("delete", describe_definition(rt, doc), failures)
+    rt.former_names |= _names(document)
+    if doc.coll == SystemCollection.ROLE:
+        rt.deferred_checks += (partial(check_role_unused, rt, str(document.data["name"])),)
     if doc.coll == SystemCollection.COLLECTION:
+        if rt.context.protected:
+            subject = describe_definition(rt, doc)
+            raise constraint_error("delete", subject, [collection_deletion_failure()])
         if ("documents", document.id) in rt.changed:
             raise query_error(
                 "invalid_write", "Cannot modify a document and its collection in the same query."
@@ -411,12 +441,10 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
     return Doc(doc.coll, document.id, name=doc.name, cause="deleted")
 
 
-def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailure]:
-    """Return what prevents a deletion: protected mode, or functions and keys that use a role."""
-    if doc.coll == SystemCollection.COLLECTION and rt.context.protected:
-        return [collection_deletion_failure()]
-    if doc.coll != SystemCollection.ROLE:
-        return []
+def check_role_unused(rt: Runtime, name: str) -> None:
+    """Raise `constraint_failure` if a function or key has the role `name`, which is gone."""
+    if find_definition(rt, SystemCollection.ROLE, name) is not None:
+        return
     failures: list[ConstraintFailure] = []
     for coll, kind in ((SystemCollection.FUNCTION, "function"), (SystemCollection.KEY, "key")):
         for other in rt.view.scan(coll):
@@ -427,7 +455,8 @@ def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailur
                     subject = f"The {kind} `{other.data.get('name', other.id)!s}`"
                 text = f"{subject} refers to this document by its previous identifier `{name}`."
                 failures.append(((("name",),), text))
-    return list(dict.fromkeys(failures))
+    if failures:
+        raise constraint_error("delete", f"Role `{name}`", list(dict.fromkeys(failures)))
 
 
 def child_database_keys(rt: Runtime, database: str) -> list[Document]:

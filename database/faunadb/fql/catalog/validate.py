@@ -14,6 +14,7 @@ from faunadb.fql.catalog.validate_source import (
     lambda_failure,
     non_null,
     parse_failure,
+    parse_new_lambda,
     signature_failure,
 )
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
@@ -25,7 +26,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import ShortLambda
-from faunadb.fql.syntax.parser import parse_lambda, parse_type
+from faunadb.fql.syntax.parser import parse_type
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 from faunadb.model.values import Ref
 
@@ -46,7 +47,8 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
         failures += non_null(signature_failure(parse_type, data["signature"], ("signature",)))
     role = data.get("role")
     if role is not None:
-        failures += non_null(_unknown_role_failure(rt, role))
+        if rt.context.role != "admin":  # The checks below need the role's privileges.
+            failures += reference_failures(rt, data)
         if role == "admin" and rt.context.role != "admin":
             verb = "create a function with admin permissions using the server role"
             if old is not None:
@@ -91,24 +93,36 @@ def _can_grant_privileges(rt: Runtime, role: str) -> bool:
     """Return whether a user-defined role can grant access, which is normally reserved for
     admins.
     """
+    written = find_definition(rt, SystemCollection.ROLE, role)  # It may be new or staged.
+    versions = (rt.schema.roles.get(role, {}), {} if written is None else written.data)
     return any(
         privilege["resource"] in _ACCESS_CONTROL_COLLECTIONS
         and any(map(privilege.get("actions", {}).get, _WRITE_ACTIONS))
-        for privilege in as_object_list(rt.schema.roles.get(role, {}).get("privileges"))
+        for version in versions
+        for privilege in as_object_list(version.get("privileges"))
     )
 
 
 def _parse_function(text: str) -> None:
-    body = parse_lambda(text)
+    body = parse_new_lambda(text)
     if isinstance(body, ShortLambda):
         problem = Diagnostic("Short form lambdas are not allowed here", body.span)
         raise InvalidQuery(problem)
 
 
-def _unknown_role_failure(rt: Runtime, role: str) -> ConstraintFailure | None:
-    if role in BUILT_IN_ROLES or find_definition(rt, SystemCollection.ROLE, role) is not None:
-        return None
-    return ((("role",),), f"Field refers to an unknown role name `{role}`.")
+def reference_failures(rt: Runtime, data: Fields) -> list[ConstraintFailure]:
+    """Return a failure if the role or database that a function or key names does not exist.
+
+    The role of a key for a child database is defined in that database, and is not checked.
+    """
+    field = "role" if data.get("database") is None else "database"
+    name = data.get(field)
+    if name is None or (field == "role" and name in BUILT_IN_ROLES):
+        return []
+    coll = SystemCollection.ROLE if field == "role" else SystemCollection.DATABASE
+    if find_definition(rt, coll, name) is not None:
+        return []
+    return [(((field,),), f"Field refers to an unknown {field} name `{name}`.")]
 
 
 def check_unique_name(rt: Runtime, coll: int, data: Fields, old: Document | None) -> None:
@@ -178,7 +192,7 @@ def _privilege_failures(
             continue
         item_path, source = (*path, action), f"*{action}*"
         if action == "call":
-            yield from non_null(parse_failure(parse_lambda, allowed, item_path, source))
+            yield from non_null(parse_failure(parse_new_lambda, allowed, item_path, source))
         else:
             yield from non_null(lambda_failure(allowed, _ARITIES[action], item_path, source))
 
@@ -226,17 +240,6 @@ def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
         text = f"Cannot create a database more than {DATABASE_DEPTH_MAX} levels below the root."
         return [*failures, ((), text)]
     return [*failures]
-
-
-def check_key(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
-    failures: list[ConstraintFailure] = []
-    database = data.get("database")
-    if database is None:
-        failures += non_null(_unknown_role_failure(rt, data["role"]))
-    elif find_definition(rt, SystemCollection.DATABASE, database) is None:
-        text = f"Field refers to an unknown database name `{database}`."
-        failures.append(((("database",),), text))
-    return failures
 
 
 def check_secret_owner(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:

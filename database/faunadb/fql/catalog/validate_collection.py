@@ -20,7 +20,7 @@ from faunadb.fql.catalog.validate_source import (
     signature_failure,
 )
 from faunadb.fql.documents.field_types import default_value
-from faunadb.fql.fsl.to_definition import split_path
+from faunadb.fql.fsl.to_definition import path_text, split_path
 from faunadb.fql.runtime.compile_budget import (
     CHARS_ON_LOOP_MAX,
     PUNCTUATION_ON_LOOP_MAX,
@@ -33,6 +33,7 @@ from faunadb.fql.runtime.names import identifier_failure as identifier
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse_type
+from faunadb.model.field_paths import parse_path
 
 Fields = dict[str, Any]
 _MEMBER_NAME = re.compile(r"\.\s*(\w+)")
@@ -62,6 +63,31 @@ def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[Co
             failures.append((((field,),), "Non-negative value required."))
     failures += _check_migrations(data.get("migrations", []))
     return failures
+
+
+def with_stored_paths(data: Fields) -> Fields:
+    """Return a valid definition with index and constraint paths that the store can parse."""
+    stored = dict(data)
+    if "indexes" in data:
+        stored["indexes"] = {name: _with_paths(index) for name, index in data["indexes"].items()}
+    if "constraints" in data:
+        stored["constraints"] = [_with_paths(item) for item in data["constraints"]]
+    return stored
+
+
+def _with_paths(item: Fields) -> Fields:
+    return {
+        key: [*map(_stored_term, value)] if key in ("terms", "values", "unique") else value
+        for key, value in item.items()
+    }
+
+
+def _stored_term(term: Any) -> Any:
+    text = _term_path(term)
+    parts = split_path(text)
+    if parse_path(text) == parts:
+        return term
+    return path_text(parts) if isinstance(term, str) else {**term, "field": path_text(parts)}
 
 
 def _check_defined_fields(rt: Runtime, data: Fields, before: Any) -> Iterator[ConstraintFailure]:
@@ -116,8 +142,8 @@ def _check_migrations(migrations: list[Fields]) -> Iterator[ConstraintFailure]:
                 if name == "value":
                     yield from non_null(parse_failure(parse_expression, text, path, "*backfill*"))
                     continue
-                for path_text in text if isinstance(text, list) else [text]:
-                    parsed = _parse_path(path_text, path)
+                for one in text if isinstance(text, list) else [text]:
+                    parsed = _parse_path(one, path)
                     if _is_failure(parsed):
                         yield parsed  # type: ignore[misc]
                     elif any(isinstance(part, int) for part in parsed):
@@ -169,9 +195,9 @@ def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
         for position, item in enumerate(index.get(part, []))
     ]
     covered += [
-        (_term_path(term), ("constraints", number, "unique", position))
+        (_term_path(term), ("constraints", number, "unique"))
         for number, item in enumerate(data.get("constraints", []))
-        for position, term in enumerate(item.get("unique", []))
+        for term in item.get("unique", [])
     ]
     indexed: dict[Any, str] = {}
     for text, error_path in covered:
@@ -263,14 +289,12 @@ def _check_unique(
     if not terms:
         yield ((("constraints",),), "Unique constraints must have at least one term")
     paths = []
-    for number, term in enumerate(terms):
-        parts = _parse_path(_term_path(term), (*path, number))
+    for term in terms:
+        parts = _parse_path(_term_path(term), path)
         if _is_failure(parts):
             yield parts  # type: ignore[misc]
         elif len(parts) == 1 and parts[0] in ("id", "coll", "ts"):
-            yield (
-                ((*path, number),), f"`{parts[0]}` is not supported as a unique constraint value."
-            )  # fmt: skip
+            yield ((path,), f"`{parts[0]}` is not supported as a unique constraint value.")
         else:
             paths.append(parts)
     if paths and frozenset(paths) in seen:

@@ -9,11 +9,14 @@ references to a name that it removed. An error that the schema already had must 
 changes.
 """
 
-from collections.abc import Container, Iterator
+from collections import Counter
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from faunadb.fql.catalog.indexed_code import forbidden_operations, indexed_fields
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_errors import find_mismatches, type_text
+from faunadb.fql.fsl.printer import fits_parameters
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
@@ -21,21 +24,17 @@ from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.nodes import (
-    Chain,
-    Field,
     Lambda,
     Literal,
-    This,
     TypeApplication,
     TypeFunction,
     TypeLiteral,
     TypeName,
-    Variable,
 )
-from faunadb.fql.syntax.parser import parse_expression, parse_type
+from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_type
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.field_types import SCALARS
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import SECRET_TYPES, SystemCollection
 
 _PERSISTABLE = frozenset(SCALARS) - {"Never", "UUID", "TransactionTime", "Doc"}
 _APPLICABLE = frozenset({"Array", "Ref"})
@@ -47,7 +46,6 @@ _SCHEMA_COLLECTIONS = frozenset(
         SystemCollection.ACCESS_PROVIDER,
     }
 )
-_SECRET_TYPES = frozenset({"Key", "Token", "Credential"})
 _SCHEMA_BYTES_ON_LOOP_MAX = 128 * 1024  # in the units of `Schema.size_bytes`
 _CHECK_STEPS = 200  # The cost of walking the field types of one definition.
 
@@ -81,12 +79,13 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
         return []  # A query that wrote only secrets, such as a login, skips the scan.
     charge_schema_change(rt)
     collections = _definitions(rt, SystemCollection.COLLECTION)
-    types = _names(collections) | _SECRET_TYPES
-    functions = _names(_definitions(rt, SystemCollection.FUNCTION))
+    types = _names(collections) | frozenset(SECRET_TYPES)
+    function_definitions = _definitions(rt, SystemCollection.FUNCTION)
+    functions = _names(function_definitions)
     roles = _definitions(rt, SystemCollection.ROLE)
     providers = _definitions(rt, SystemCollection.ACCESS_PROVIDER)
     resources = types | SYSTEM_BY_NAME.keys()
-    before = rt.schema.names.keys() | rt.schema.roles.keys()
+    before = rt.schema.names.keys() | rt.schema.roles.keys() | rt.former_names
     removed = frozenset(before - types - functions - _names(roles))
     return [
         *_type_name_conflicts(rt, collections),
@@ -95,6 +94,8 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
         *_new_errors(rt, roles, removed, resources, _membership_problems),
         *_new_errors(rt, roles, removed, resources | functions, _privilege_problems),
+        *_new_errors(rt, roles, removed, None, _duplicate_problems),
+        *_new_errors(rt, function_definitions, frozenset(), None, _arity_problems),
         *_new_errors(rt, providers, removed, _names(roles), _provider_problems),
     ]
 
@@ -217,51 +218,10 @@ def _index_problems(
     computed = data.get("computed_fields", {})
     if not (rt.context.typechecked and computed):
         return
-    for name in sorted(_indexed_fields(data) & computed.keys()):
-        body = parse_expression(computed[name]["body"])
-        for operation in sorted(
-            set(_forbidden_operations(body, computed.keys(), types, functions))
-        ):
+    for name in sorted(indexed_fields(data) & computed.keys()):
+        body = parse_lambda(computed[name]["body"])
+        for operation in sorted(forbidden_operations(rt, body, computed, types, functions)):
             yield "", f"Computed fields used in indexes or constraints cannot {operation}", name
-
-
-def _indexed_fields(data: dict[str, Any]) -> frozenset[str]:
-    """Return the top-level fields that indexes and unique constraints use."""
-    parts: list[Any] = []
-    for index in data.get("indexes", {}).values():
-        parts += [*(index.get("terms") or ()), *(index.get("values") or ())]
-    for constraint in data.get("constraints", ()):
-        parts += constraint.get("unique") or ()
-    paths = (part["field"] if isinstance(part, dict) else part for part in parts)
-    return frozenset(str(path).lstrip(".").split(".")[0] for path in paths)
-
-
-def _forbidden_operations(
-    body: Any, computed: Container[str], types: frozenset[str], functions: frozenset[str]
-) -> Iterator[str]:
-    """Yield a phrase for each operation in `body` that an indexed computed field may not use."""
-    parameters = {each.name for each in body.parameters} if isinstance(body, Lambda) else set()
-    for node in walk_nodes(body):
-        match node:
-            case Variable(name=name) if name in parameters:
-                pass
-            case Variable(name=name) if name in functions:
-                yield "call UDFs"
-            case Variable(name=name) if name in types or name in SYSTEM_BY_NAME:
-                yield "access collections"
-            case Chain(base=Variable(name=name), links=(Field(name=field), *_)) if (
-                name in parameters
-            ):
-                yield from _forbidden_field_access(field, computed)
-            case Chain(base=This(), links=(Field(name=field), *_)):
-                yield from _forbidden_field_access(field, computed)
-
-
-def _forbidden_field_access(name: str, computed: Container[str]) -> Iterator[str]:
-    if name == "ts":
-        yield "use a doc's ts field"
-    elif name in computed:
-        yield "use computed fields"
 
 
 def _membership_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
@@ -279,6 +239,28 @@ def _resource_problems(
         resource = str(item.get("resource"))
         if resource not in known:
             yield resource, f"Resource `{resource}` does not exist"
+
+
+def _duplicate_problems(data: dict[str, Any], _: None) -> Iterator[Problem]:
+    """Check that a role lists each resource once, as its schema file must."""
+    for section in ("privileges", "membership"):
+        counts = Counter(item["resource"] for item in as_object_list(data.get(section)))
+        for resource, count in counts.items():
+            if count > 1:
+                yield resource, f"Duplicate {section} `{resource}`"
+
+
+def _arity_problems(data: dict[str, Any], _: None) -> Iterator[Problem]:
+    """Check that a function's signature has one type for each parameter, as FSL requires."""
+    if "signature" not in data:
+        return
+    body, signature = parse_lambda(data["body"]), parse_type(data["signature"])
+    if (
+        isinstance(body, Lambda)
+        and isinstance(signature, TypeFunction)
+        and not fits_parameters(signature, body)
+    ):
+        yield "", f"The signature `{unparse(signature)}` does not match the function's parameters"
 
 
 def _provider_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:

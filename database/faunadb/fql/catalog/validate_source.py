@@ -10,8 +10,13 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.errors import ConstraintFailure, arity_text
 from faunadb.fql.syntax.error_summary import SourceText, summary
-from faunadb.fql.syntax.nodes import Lambda
+from faunadb.fql.syntax.nodes import Lambda, ShortLambda
 from faunadb.fql.syntax.parser import parse_lambda
+
+
+def parse_new_lambda(text: str) -> Lambda | ShortLambda:
+    """Parse a lambda that is about to be stored. Nothing but comments may follow it."""
+    return parse_lambda(text, strict=True)
 
 
 def parse_failure(
@@ -43,7 +48,7 @@ def lambda_failure(
     text: str, arities: tuple[int, ...], path: tuple[str | int, ...], source: str
 ) -> ConstraintFailure | None:
     """Return a failure unless `text` is a lambda with an allowed number of parameters."""
-    return parse_failure(parse_lambda, text, path, source) or arity_failure(text, arities, path)
+    return parse_failure(parse_new_lambda, text, path, source) or arity_failure(text, arities, path)
 
 
 def non_null(*failures: ConstraintFailure | None) -> Iterator[ConstraintFailure]:

@@ -34,7 +34,7 @@ from faunadb.model.field_types import (
     Scalar,
     TupleOf,
 )
-from faunadb.model.schema import CollectionDefinition, SystemCollection
+from faunadb.model.schema import SECRET_TYPES, CollectionDefinition, SystemCollection
 
 CollectionResolver = Callable[[str], int]
 """Maps a type name to the ID of its collection, or to 0 if there is none."""
@@ -45,6 +45,8 @@ def collection_resolver(rt: Runtime) -> CollectionResolver:
 
     def resolve(name: str) -> int:
         for candidate in (name, name.removeprefix("Null")):
+            if candidate in SECRET_TYPES:
+                return SECRET_TYPES[candidate]
             committed = rt.schema.names.get(candidate)
             if isinstance(committed, CollectionDefinition):
                 return committed.id

@@ -35,7 +35,7 @@ from faunadb.fql.syntax.nodes import (
 )
 from faunadb.fql.syntax.unparse import quote, unparse
 from faunadb.model.field_types import SCALARS
-from faunadb.model.schema import CollectionDefinition
+from faunadb.model.schema import SECRET_TYPES, CollectionDefinition
 from faunadb.model.values import INT_MAX, INT_MIN, Date, Ref, Time, TransactionTime, Uuid
 
 _ANY = TypeName("Any", (0, 0))
@@ -180,6 +180,8 @@ def _collection_id(rt: Runtime, type_name: str) -> int | None:
     for name in (type_name, type_name.removeprefix("Null")):
         if isinstance(definition := rt.schema.names.get(name), CollectionDefinition):
             return definition.id
+        if name in SECRET_TYPES:
+            return SECRET_TYPES[name]
     return None
 
 

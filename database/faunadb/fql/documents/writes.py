@@ -45,7 +45,7 @@ from faunadb.fql.runtime.storable import (
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 from faunadb.model.times import TIME_MAX
-from faunadb.model.values import Ref, Time
+from faunadb.model.values import Ref, Time, flattened
 
 Fields = dict[str, Any]
 _KEYS = int(SystemCollection.KEY)  # Looking up an enum member takes as long as a call.
@@ -337,7 +337,7 @@ def _extra_mva_entries(definition: CollectionDefinition, stored: Any) -> int:
         count = 1
         for path in index.paths:
             if path.mva and type(items := reduce(_child_value, path.parts, stored)) is list:
-                count *= len(items) or 1
+                count *= len(flattened(items)) or 1
         found += count - 1
     return found
 

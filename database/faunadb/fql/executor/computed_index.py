@@ -69,7 +69,12 @@ def index_field_evaluator(
     def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
         field = next(field for field in coll.computed_fields if field.name == name)
         steps_max = STEPS_MAX if document.ts is None else STORED_STEPS_MAX
-        rt = Runtime(_NoReadView(schema), Context(), compiler, steps_left=steps_max)
+        seen = schema
+        if schema.collections.get(coll.id) is not coll:  # The definition is new or staged.
+            seen = msgspec.structs.replace(
+                schema, collections={**schema.collections, coll.id: coll}
+            )
+        rt = Runtime(_NoReadView(seen), Context(), compiler, steps_left=steps_max)
         rt.effect_limit, rt.effect_scope, rt.computing = READ, "computed fields", 1
         doc = Doc(coll.id, document.id)
         doc.version, doc.epoch = _with_timestamp(document, now_us), rt.epoch

@@ -214,7 +214,8 @@ def _encode(rt: Runtime, value: Any) -> Any:
             return str(value.value)
         case Doc():
             at, author = _encode(rt, value.at), encode_author(rt, value.author)
-            return ["d", value.coll, value.id, value.name, at, value.cause, author]
+            stored_id = [] if value.stored_as is None else [value.stored_as.id]
+            return ["d", value.coll, value.id, value.name, at, value.cause, author, *stored_id]
         case Module():
             return ["m", value.name]
         case Collection():
@@ -298,9 +299,11 @@ class _Decoder:
         match value:
             case ["t", micros, author]:
                 return ReadTime(micros, self._author(author))
-            case ["d", coll, doc_id, name, at, cause, author]:
+            case ["d", coll, doc_id, name, at, cause, author, *stored_id]:
                 context = None if author is None else self._author(author)
-                return Doc(coll, doc_id, self.decode(at), name=name, cause=cause, author=context)
+                doc = Doc(coll, doc_id, self.decode(at), name=name, cause=cause, author=context)
+                doc.stored_as = Ref(coll, stored_id[0]) if stored_id else None
+                return doc
             case ["u", name, author]:
                 return self._function(name, self._author(author))
             case ["b", this, name, author]:

@@ -122,7 +122,8 @@ def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bo
     items = value if type(value) is list else [value]
     if type(value) is list and len(index.values) == 1:
         # Null sorts last, so appending it includes every array that starts with this prefix.
-        items = [[*value, None] if end == "to" else value]
+        # In descending order, those arrays precede the prefix itself.
+        items = [[*value, None] if end == "to" and not index.values[0].descending else value]
     if len(items) > len(index.values):
         raise invalid_argument(
             "range", f"The field `{end}` can have at most {len(index.values)} values"

@@ -11,7 +11,6 @@ Note: definitions are compared by their canonical FSL text, so two notations for
 are equal.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -26,6 +25,7 @@ from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
+from faunadb.fql.syntax.lexer import Tokens
 from faunadb.fql.syntax.nodes import Span
 from faunadb.model.schema import SystemCollection
 
@@ -45,7 +45,6 @@ _NAMESPACES = {  # Collections and functions share a namespace.
     SystemCollection.COLLECTION: "collection or function",
     SystemCollection.FUNCTION: "collection or function",
 }
-_COMMENTS = re.compile(r"(//[^\n]*\n)*")
 DefinitionKey = tuple[int, str]
 Files = dict[str, str]
 Definitions = dict[DefinitionKey, Fields]
@@ -183,11 +182,11 @@ def without_access_rules(files: Files) -> Files:
 
 
 def _replacement_text(file: str, location: Location, coll: int, live: Fields | None) -> str:
-    """Return the new text of an item with its leading line comments, or "" if it was deleted."""
+    """Return the new text of an item with its leading comments, or "" if it was deleted."""
     if live is None:
         return ""
-    comment = _COMMENTS.match(file, *location.span)
-    return f"{comment[0] if comment else ''}{print_definition(coll, live)}"
+    text = file[location.span[0] : location.span[1]]
+    return text[: Tokens(text).starts[0]] + print_definition(coll, live)
 
 
 def _is_same(key: DefinitionKey, desired: Fields, live: Fields | None) -> bool:

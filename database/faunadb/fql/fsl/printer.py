@@ -1,7 +1,8 @@
 """Printing of definitions as FSL, the inverse of `to_definition`.
 
 The output is canonical: equivalent definitions print the same text, however they were written. The
-bodies of functions, predicates and computed fields keep their source text.
+bodies of functions, predicates and computed fields keep their source text, which is never
+indented, because that would change a string that spans several lines.
 
 Note: FQL accepts a path without its leading dot, and a single item in place of a one-element array.
 Both forms print identically.
@@ -13,17 +14,23 @@ from typing import Any
 from faunadb.fql.fsl.to_definition import Fields, path_text, split_path
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.names import is_identifier
-from faunadb.fql.syntax.nodes import Block, Lambda, TypeFunction
+from faunadb.fql.syntax.nodes import Block, Lambda, Span, TypeFunction
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_schema_type, parse_type
 from faunadb.fql.syntax.unparse import quote, unparse
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import LONG_MAX
+
+_SOURCE_NEWLINE = "\x01"  # Hides a line break from `_indented`. FQL source cannot contain it.
 
 
 def print_definition(coll: int, fields: Fields) -> str:
     """Return the FSL item for a document of the system collection `coll`, without a final
     newline.
     """
+    return _item(coll, fields).replace(_SOURCE_NEWLINE, "\n")
+
+
+def _item(coll: int, fields: Fields) -> str:
     if coll == SystemCollection.COLLECTION:
         return _collection(fields)
     if coll == SystemCollection.FUNCTION:
@@ -69,7 +76,7 @@ def _migration(step: Fields) -> str:
     source = parts.get("field", parts.get("into"))
     text = kind if source is None else f"{kind} {path_text(split_path(source))}"
     if "value" in parts:
-        return f"{text} = {parts['value']}"
+        return f"{text} = {unparse(parse_expression(parts['value']))}"
     if "to" in parts:
         targets = [path_text(split_path(path)) for path in _list(parts["to"])]
         return f"{text} -> {', '.join(targets)}"
@@ -101,8 +108,16 @@ def _type(text: str) -> str:
 
 
 def _computed(name: str, field: Fields) -> str:
-    signature = f": {_type(field['signature'])}" if field.get("signature") is not None else ""
-    return f"compute {name_text(name)}{signature} = {field['body']}"
+    signature = f": {unparse(parse_type(field['signature']))}" if "signature" in field else ""
+    code = parse_lambda(field["body"])
+    body = _source(field["body"], code.span)
+    if not isinstance(code, Lambda):
+        body = f"({body})"
+    return f"compute {name_text(name)}{signature} = {body}"
+
+
+def _source(text: str, span: Span) -> str:
+    return text[span[0] : span[1]].replace("\n", _SOURCE_NEWLINE)
 
 
 def _index(name: str, index: Fields) -> str:
@@ -135,75 +150,89 @@ def _constraint(item: Fields) -> str:
 
 
 def _in_parentheses(body: str) -> str:
-    """Parenthesize a lambda for a check or predicate. A short lambda already has parentheses."""
-    return f"({body})" if isinstance(parse_lambda(body), Lambda) else body
+    """Return the lambda of a check or predicate, without the comments around it."""
+    return f"({_source(body, parse_lambda(body).span)})"
 
 
 def _function(fields: Fields) -> str:
     role = f"@role({name_text(fields['role'])})\n" if fields.get("role") else ""
     code = parse_lambda(fields["body"])
-    names, variadic, body = ["value"], None, f"{{\n  {fields['body']}(value)\n}}"
-    if isinstance(code, Lambda):
-        start, end = code.body.span
-        body = fields["body"][start:end]
-        if not isinstance(code.body, Block):
-            body = f"{{\n{_indented(body)}\n}}"
-        names = [parameter.name for parameter in code.parameters]
-        variadic = None if code.variadic is None else code.variadic.name
-    head = _signature(names, variadic, fields.get("signature"))
-    return f"{_alias(fields)}{role}function {fields['name']}{head} {body}"
+    assert isinstance(code, Lambda), "the body of a function is never a short lambda"
+    body = _source(fields["body"], code.body.span)
+    if not isinstance(code.body, Block):
+        body = f"{{\n  {body}\n}}"
+    head = _signature(code, fields.get("signature"))
+    return f"{_alias(fields)}{role}function {name_text(fields['name'])}{head} {body}"
 
 
-def _signature(names: list[str], variadic: str | None, signature: str | None) -> str:
-    types: list[str] = [""] * len(names)
-    rest = result = ""
-    if signature is not None:
-        node = parse_type(signature)
-        if isinstance(node, TypeFunction):
-            types = [f": {unparse(parameter.type)}" for parameter in node.parameters]
-            if node.variadic is not None:
-                rest = f": {unparse(node.variadic.type)}"
-            result = f": {unparse(node.result)}"
-    arguments = [f"{name}{kind}" for name, kind in zip(names, types, strict=False)]
-    if variadic is not None:
-        arguments.append(f"...{variadic}{rest}")
-    return f"({', '.join(arguments)}){result}"
+def fits_parameters(signature: TypeFunction, code: Lambda) -> bool:
+    """Return whether a signature has exactly one type for each parameter of a lambda."""
+    has_same_count = len(signature.parameters) == len(code.parameters)
+    return has_same_count and (signature.variadic is None) == (code.variadic is None)
 
 
-def role_members(fields: Fields) -> dict[str, str]:
-    """Return the FSL text of each `privileges` and `membership` entry of a role, by label."""
-    members = {}
+def _signature(code: Lambda, signature: str | None) -> str:
+    """Return a function's parameters, with their types if FSL can express the signature."""
+    names = [parameter.name for parameter in code.parameters]
+    if code.variadic is not None:
+        names.append(f"...{code.variadic.name}")
+    node = None if signature is None else parse_type(signature)
+    if not isinstance(node, TypeFunction) or not fits_parameters(node, code):
+        return f"({', '.join(names)})"
+    types = [*node.parameters, *([] if node.variadic is None else [node.variadic])]
+    typed = [f"{name}: {unparse(one.type)}" for name, one in zip(names, types, strict=True)]
+    return f"({', '.join(typed)}): {unparse(node.result)}"
+
+
+def _role_members(fields: Fields) -> Iterator[str]:
+    """Yield the `privileges` and `membership` entries of a role, one for each resource.
+
+    A role that predates the check for duplicates may list a resource twice. Its grants are merged.
+    """
+    privileges: dict[str, dict[str, Any]] = {}
     for item in as_object_list(fields.get("privileges")):
-        lines = [
-            action
-            if allowed is True
-            else f"{action} {{\n  predicate {_in_parentheses(allowed)}\n}}"
-            for action, allowed in (item.get("actions") or {}).items()
-            if allowed
-        ]
-        body = "".join(f"{_indented(line)}\n" for line in lines)
-        resource = name_text(item["resource"])
-        members[f"privileges `{item['resource']}`"] = f"privileges {resource} {{\n{body}}}"
+        actions = privileges.setdefault(item["resource"], {})
+        for action, allowed in (item.get("actions") or {}).items():
+            if allowed:
+                actions[action] = _either(actions.get(action, allowed), allowed)
+    for resource, actions in privileges.items():
+        body = "".join(f"{_indented(_grant(*action))}\n" for action in actions.items())
+        yield f"privileges {name_text(resource)} {{\n{body}}}"
+    members: dict[str, Any] = {}
     for item in as_object_list(fields.get("membership")):
-        members[f"membership `{item['resource']}`"] = _member("membership", "resource", item)
-    return members
+        allowed = item.get("predicate", True)
+        members[item["resource"]] = _either(members.get(item["resource"], allowed), allowed)
+    for resource, allowed in members.items():
+        yield _grant(f"membership {name_text(resource)}", allowed)
 
 
-def _member(keyword: str, key: str, item: Fields) -> str:
-    head = f"{keyword} {name_text(item[key])}"
-    if item.get("predicate") is None:
-        return head
-    return f"{head} {{\n  predicate {_in_parentheses(item['predicate'])}\n}}"
+def _either(one: Any, other: Any) -> Any:
+    """Return the grant, True or a predicate, that holds if one of two grants holds."""
+    if one is True or other is True or one == other:
+        return one if other is not True else True
+    code = parse_lambda(one)
+    count = len(code.parameters) if isinstance(code, Lambda) else 1
+    names = f"({', '.join(f'argument{number}' for number in range(count))})"
+    calls = [f"({unparse(parse_lambda(text))}){names} == true" for text in (one, other)]
+    return f"{names} => {' || '.join(calls)}"
+
+
+def _grant(head: str, allowed: Any) -> str:
+    """Return `head`, followed by the predicate `allowed` unless that is True."""
+    return head if allowed is True else f"{head} {{\n  predicate {_in_parentheses(allowed)}\n}}"
 
 
 def _role(fields: Fields) -> str:
-    body = "".join(f"{_indented(member)}\n" for member in role_members(fields).values())
+    body = "".join(f"{_indented(member)}\n" for member in _role_members(fields))
     return f"role {name_text(fields['name'])} {{\n{body}}}"
 
 
 def _access_provider(fields: Fields) -> str:
     lines = [f"issuer {quote(fields['issuer'])}", f"jwks_uri {quote(fields['jwks_uri'])}"]
-    lines += [_member("role", "role", item) for item in provider_roles(fields)]
+    lines += [
+        _grant(f"role {name_text(item['role'])}", item.get("predicate", True))
+        for item in provider_roles(fields)
+    ]
     body = "".join(f"{_indented(line)}\n" for line in lines)
     return f"access provider {name_text(fields['name'])} {{\n{body}}}"
 

@@ -64,7 +64,7 @@ def path_text(path: tuple[str | int, ...]) -> str:
 
 def split_path(text: str) -> tuple[str | int, ...]:
     """Parse a path such as `.a.b`. The leading dot is optional. Raises `InvalidQuery`."""
-    return parse_path(text if text[:1] in (".", "[") else f".{text}")
+    return parse_path(text if text.startswith(".") else f".{text}")
 
 
 class _ItemConverter:

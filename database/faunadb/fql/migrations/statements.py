@@ -5,7 +5,8 @@ from typing import Any
 
 import msgspec
 
-from faunadb.fql.syntax.parser import parse_expression, parse_path
+from faunadb.fql.fsl.to_definition import split_path
+from faunadb.fql.syntax.parser import parse_expression
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.migration_steps import FieldPath
 
@@ -33,13 +34,9 @@ def parse_statements(definition: Mapping[str, Any]) -> list[Statement]:
         texts += targets if isinstance(targets, list) else [targets]
         value = parts.get("value")
         text = None if value is None else unparse(parse_expression(value))
-        found.append(Statement(kind, tuple(map(parse_field_path, texts)), text, number))
+        paths = tuple([tuple(map(str, split_path(path))) for path in texts])
+        found.append(Statement(kind, paths, text, number))
     return found
-
-
-def parse_field_path(text: str) -> FieldPath:
-    """Parse a field path whose leading dot is optional. Raises `InvalidQuery`."""
-    return tuple(map(str, parse_path(text if text[:1] in (".", "[") else f".{text}")))
 
 
 def unapplied(statements: Sequence[Statement], applied: Sequence[Statement]) -> Sequence[Statement]:

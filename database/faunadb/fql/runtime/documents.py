@@ -73,6 +73,8 @@ def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
     """
     kind = type(value)
     if kind is Ref:
+        if value.coll in NAMED_COLLECTIONS:
+            return definition_value(rt, value, at)
         return Doc(value.coll, value.id, at, author=rt.context)
     if kind is dict:
         rt.charge(1 + (len(value) >> 2))
@@ -85,6 +87,17 @@ def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
             return value
         return [from_stored(item, rt, at) for item in value]
     return value
+
+
+def definition_value(rt: Runtime, ref: Ref, at: int | None) -> Doc:
+    """Return a storable reference to the definition of a collection or function.
+
+    It follows a rename. Its name is "" once the definition has been deleted.
+    """
+    is_collection = ref.coll == SystemCollection.COLLECTION
+    found = (rt.schema.collections if is_collection else rt.schema.functions).get(ref.id)
+    name = "" if found is None else found.name
+    return Doc(ref.coll, ref.id, at, name=name, author=rt.context, stored_as=ref)
 
 
 def collection_name(rt: Runtime, coll: int) -> str:

@@ -115,6 +115,7 @@ class Doc(msgspec.Struct, eq=False, gc=False):
     - `read_decision` caches the result of `authorization.may_read` for one caller and version.
     - `scan` found the document and has not decoded it. `row` is its encoded form, and `values` are
       the fields that are known so far (see `executor/scans.py`).
+    - `stored_as` is the stored form of a definition that can be stored (`definition_value`).
     """
 
     coll: int
@@ -132,6 +133,7 @@ class Doc(msgspec.Struct, eq=False, gc=False):
     epoch: int = -1
     version_at: int | None = None
     read_decision: tuple[tuple[str, ...], Document, bool] | None = None
+    stored_as: Ref | None = None
 
     def __eq__(self, other: object) -> bool:
         return type(other) is Doc and other.key == self.key
@@ -436,6 +438,9 @@ class Runtime:
     # The definitions written, by (system collection, ID). The value is the new definition with its
     # index statuses for a collection, and None otherwise.
     redefined: dict[tuple[int, int], CollectionDefinition | None] = field(default_factory=dict)
+    # The checks of references that the rest of the query can still make valid. Each may raise.
+    deferred_checks: tuple[Callable[[], None], ...] = ()
+    former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
     writes: int = 0
     bytes_charged: int = 0
     caller: Context = field(init=False)  # The root of the tree of contexts.

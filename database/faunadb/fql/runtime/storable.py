@@ -1,7 +1,8 @@
 """Conversion of run-time values to stored values, and merging of updates.
 
-Documents become `Ref`s. IDs, sets, functions, modules and definitions cannot be stored and raise
-`invalid_type`. Null fields of objects are dropped, while nulls in arrays are kept.
+Documents become `Ref`s. IDs, sets, functions, modules and definitions other than `X.definition`
+cannot be stored and raise `invalid_type`. Null fields of objects are dropped, while nulls in arrays
+are kept.
 
 Note: convert the patch of an `update` with `keep_nulls`, because its nulls remove fields.
 """
@@ -71,6 +72,8 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
         ]
     if kind is Doc and value.name is None:
         return Ref(value.coll, value.id)
+    if kind is Doc and value.stored_as is not None:
+        return value.stored_as
     raise _not_storable_error(value, path)
 
 

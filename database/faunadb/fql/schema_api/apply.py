@@ -12,7 +12,7 @@ from functools import partial
 
 from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
-from faunadb.fql.catalog.error_locations import check_files
+from faunadb.fql.catalog.error_locations import check_files, run_deferred_checks
 from faunadb.fql.fsl.files import (
     STAGED,
     Change,
@@ -28,7 +28,6 @@ from faunadb.fql.fsl.files import (
 from faunadb.fql.fsl.nodes import Collection
 from faunadb.fql.migrations.errors import MigrationError
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
-from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.syntax.error_summary import SourceText, full_message
@@ -99,6 +98,7 @@ def _apply(
         for change in _in_write_order(changes):
             with writing(change):
                 _write(rt, change)
+                run_deferred_checks(rt)
     except MigrationError as error:
         key = (SystemCollection.COLLECTION, error.name)
         item, location = desired.items[key], desired.locations[key]
@@ -130,11 +130,8 @@ def _write(rt: Runtime, change: Change) -> None:
         system_collections.create(rt, coll, change.after)
         return
     doc = Doc(coll, 0, name=name)
-    old = lookup(rt, doc)
-    assert old is not None, "the definition was read or created earlier in this push"
-    data = {"data": old.data["data"]} if old.data.get("data") is not None else {}
     try:
-        system_collections.update(rt, doc, {**change.after, **data}, replace=True)
+        system_collections.update(rt, doc, change.after, replace=True, keep=("data",))
     except QueryError as error:
         # A new collection was created with only its name, so report this as a failed creation.
         if change.before is None and error.constraint_failures:

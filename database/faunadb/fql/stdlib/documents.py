@@ -11,9 +11,11 @@ from faunadb.fql.documents import writes
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.sets import WhereSet, iterate
 from faunadb.fql.runtime.calls import set_predicate_holds
+from faunadb.fql.runtime.documents import definition_value
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import READ, WRITE, Collection, Doc, Runtime
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
+from faunadb.model.values import Ref
 
 # `runtime.documents.document_field` implements these fields.
 declare("Document#", "id", "ID", "Return the ID of the document.")
@@ -128,6 +130,4 @@ def definition(rt: Runtime, this: Collection) -> Any:
     found = rt.schema.collections.get(this.id)
     if found is None:
         return None
-    return Doc(
-        SystemCollection.COLLECTION, found.id, rt.explicit_at, name=found.name, author=rt.context
-    )
+    return definition_value(rt, Ref(SystemCollection.COLLECTION, found.id), rt.explicit_at)

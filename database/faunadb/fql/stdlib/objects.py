@@ -15,6 +15,7 @@ from faunadb.fql.runtime.display import checked_string, debug, display, type_nam
 from faunadb.fql.runtime.documents import (
     SYSTEM_BY_NAME,
     as_object,
+    definition_value,
     missing_document_error,
     read_whole,
 )
@@ -25,12 +26,13 @@ from faunadb.fql.runtime.state import (
     READ,
     SERVER_ROLES,
     Collection,
-    Doc,
     Id,
     LogLine,
     Module,
     Runtime,
 )
+from faunadb.model.schema import SystemCollection
+from faunadb.model.values import Ref
 
 Fields = dict[str, Any]
 
@@ -199,7 +201,7 @@ def function_definition(rt: Runtime, this: Any) -> Any:
     definition = getattr(this, "definition", None)
     if definition is None:
         return None
-    return Doc(2, definition.id, rt.explicit_at, name=definition.name, author=rt.context)
+    return definition_value(rt, Ref(SystemCollection.FUNCTION, definition.id), rt.explicit_at)
 
 
 # ---------------------------------------------------------------- global functions

@@ -86,10 +86,10 @@ def parse_expression(text: str, *, short: bool = False) -> Expr:
     return node
 
 
-def parse_lambda(text: str) -> Lambda | ShortLambda:
+def parse_lambda(text: str, *, strict: bool = False) -> Lambda | ShortLambda:
     """Parse the lambda of a function, predicate or computed field, which may be in parentheses.
 
-    Raises `InvalidQuery`.
+    `strict` also rejects a `;` after the lambda. Raises `InvalidQuery`.
     """
     parser = Parser(text)
     statements = parser.body("end", "query", problems=False)
@@ -108,6 +108,8 @@ def parse_lambda(text: str) -> Lambda | ShortLambda:
             "Expression is not a lambda.",
             (hint,) if len(statements) == 1 else (),
         )
+    if strict and parser.kinds[parser.pos - 1] == ";":
+        parser.reject("Expected end-of-input", parser.span(parser.pos - 1))
     parser.finish(node)
     return node
 

@@ -5,6 +5,7 @@ from itertools import product
 import pytest
 
 from faunadb.errors import QueryError
+from faunadb.model.field_paths import parse_path
 from faunadb.model.schema import (
     CheckDefinition,
     CollectionDefinition,
@@ -20,7 +21,7 @@ from faunadb.store import index_backfill
 from faunadb.store.horizon import DAY_US
 from faunadb.store.index_backfill import STEP_BYTES_MAX
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.schema import SchemaCache, parse_path, schema_version
+from faunadb.store.schema import SchemaCache, schema_version
 from faunadb.store.transaction import QueryView
 from support.store import LEADER_TERM, StoreHarness
 

@@ -26,7 +26,7 @@ cases:
   - {query: "A.create({ a: { b: [newId()] } })", fails: invalid_type, message: "Value at `a.b[0]` has type ID, which cannot be persisted."}
   - {query: "A.create({ s: A.all() })", fails: invalid_type, message: "Value at `s` has type Set<Any>, which cannot be persisted."}
   - {query: "A.create({ s: Math })", fails: invalid_type, message: "Value at `s` has type Math, which cannot be persisted."}
-  - {query: "A.create({ c: A.definition })", fails: invalid_type}
+  - {query: "A.create({ c: Collection.byName(\"A\") })", fails: invalid_type}
   - {queries: ["A.create({ id: 1, l: \"5\".parseLong(), d: 2.0, t: Time(\"2020-01-01T00:00:00Z\"), b: Bytes(\"AA==\"), dt: Date(\"2020-01-01\") })", "A.byId(1)! { l, d, t, b, dt }"], tagged: {l: {"@int": "5"}, d: {"@double": "2.0"}, t: {"@time": "2020-01-01T00:00:00Z"}, b: {"@bytes": "AA=="}, dt: {"@date": "2020-01-01"}}}
   - {queries: ["A.create({ id: 1, x: A.create({ id: 2 }) })", "A.byId(1)!.x"], is: {id: "2", coll: A, ts: "2023-11-14T22:13:25.000005Z"}}
   - {queries: ["A.create({ id: 1, x: A.create({ id: 2 }) })", "A.byId(1)! { x }"], is: {x: {id: "2", coll: A, ts: "2023-11-14T22:13:25.000005Z"}}}

@@ -187,7 +187,7 @@ cases:
   - {queries: ["Database.create({ name: \"kid\" })", "Database.all().map(.name).toArray()"], is: [kid]}
   - {queries: ["A.create({ id: 1 })", "Token.create({ document: A(1) }).secret.length > 30"], is: true}
   - {queries: ["A.create({ id: 1 })", "Token.create({ document: A(1) })\nToken.byDocument(A(1)).count()"], is: 1}
-  - {query: "Token.create({ document: A.definition })", fails: invalid_type}
+  - {query: "Token.create({ document: A.definition })", fails: constraint_failure, failures: [[[[document]], Expected document from a user-defined collection.]]}
   - {queries: ["A.create({ id: 1 })", "Credential.create({ document: A(1), password: \"pw\" })", "let c = Credential.byDocument(A(1))!\n[c.verify(\"pw\"), c.verify(\"no\"), c.password]"], is: [true, false, null]}
   - {queries: ["A.create({ id: 1 })", "Credentials.create({ document: A(1), password: \"pw\" })", "Credential.create({ document: A(1), password: \"pw\" })"], fails: constraint_failure, message: "Failed unique constraint."}
   - {queries: ["A.create({ id: 1 })", "Credential.create({ document: A(1), password: \"pw\" })", "Credential.byDocument(A(1))!.login(\"no\")"], fails: invalid_secret, message: "Provided secret did not match."}
