@@ -118,6 +118,7 @@ nav:
       - reference/fql-functions.md
       - reference/python-client.md
       - reference/metrics.md
+      - reference/cluster-status.md
       - reference/admin-api.md
       - reference/storage-formats.md
       - reference/glossary.md

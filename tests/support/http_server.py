@@ -20,7 +20,7 @@ from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
-from faunadb.node.admin.models import ClientCluster, ClientMember
+from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.query.feed_request import FeedRequest, OpenedStream
 from faunadb.node.query.request import Caller, Cancel, Outcome, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber, Subscriptions
@@ -123,6 +123,12 @@ class FakeDatabase:
 
     def members(self) -> ClientCluster | None:
         return self.cluster
+
+    def is_root_admin_key(self, caller: Caller) -> bool:
+        return False
+
+    def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
+        done(None)
 
 
 class ServerThread:

@@ -19,6 +19,7 @@ from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
     ClusterReport,
+    ClusterStatus,
     CompactionReport,
     ConfigurationReport,
     InitReport,
@@ -90,6 +91,14 @@ class Database(Protocol):
 
     def members(self) -> ClientCluster | None:
         """Return the members that clients can use, or None before this one has joined a cluster."""
+        ...
+
+    def is_root_admin_key(self, caller: Caller) -> bool:
+        """Return whether the member's own state has `caller` as a root database admin key."""
+        ...
+
+    def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
+        """Call `done` once with the figures of all members, or None if this one is not a member."""
         ...
 
 

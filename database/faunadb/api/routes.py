@@ -29,6 +29,7 @@ from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, PingScope, no_audit
+from faunadb.api.query_statistics import QueryStatistics
 from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
 from faunadb.api.schema import (
@@ -45,6 +46,7 @@ from faunadb.fql.runtime.state import SERVER_ROLES
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
+from faunadb.node.admin.models import ClusterStatus
 from faunadb.node.query.request import Caller, Cancel, Outcome, Query
 from faunadb.node.tenants.tenant import TenantPath
 
@@ -52,12 +54,14 @@ _METHODS = {
     "/query/1": ("POST",),
     "/ping": ("GET", "HEAD"),
     "/cluster/1": ("GET",),
+    "/cluster/1/status": ("GET",),
     "/stream/1": ("POST",),
     "/feed/1": ("POST",),
     "/environment/1": ("GET",),
 }
 _UNSUPPORTED_PREFIXES = ("/export/1",)
 _INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
+_NOT_JOINED = protocol_error(503, "time_out", "This member has not joined a cluster yet.")
 TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
 _SCOPES: dict[str, PingScope] = {
     "all": "all", "write": "write", "global": "write", "read": "read", "local": "read",
@@ -120,9 +124,10 @@ class Routes:
         authenticator.on_change.append(streams.wake_all)
         self.gate = Gate(database, authenticator, keys)
         self.streams = streams
+        self.queries = QueryStatistics()
         self._handlers = {
             "/query/1": self._query, "/feed/1": self._feed, "/stream/1": self._stream,
-            "/environment/1": self._environment,
+            "/environment/1": self._environment, "/cluster/1/status": self._status,
         }  # fmt: skip
 
     def handle(self, request: Request, respond: Respond) -> None:
@@ -273,7 +278,11 @@ class Routes:
         form, tags, began_s, source = options.format, options.tags, monotonic(), request.source
 
         def reply(outcome: Outcome) -> None:
-            took_ms = ceil((monotonic() - began_s) * 1000)
+            took_s = monotonic() - began_s
+            took_ms = ceil(took_s * 1000)
+            self.queries.durations.add(took_s)
+            if outcome.http_status != 200:
+                self.queries.failed_total += 1
             if isinstance(outcome, QueryResponse) and outcome.password_checks:
                 self.failures.throttle(
                     outcome, source, lambda o: respond(query_response(o, form, tags, took_ms))
@@ -349,10 +358,31 @@ class Routes:
 
         self._database.submit(Query(b"", caller=caller, schema=SchemaRequest("cluster")), reply)
 
+    def _status(self, request: Request, respond: Respond) -> None:
+        """Report the figures of all members. This endpoint is an extension to Fauna.
+
+        It must work without a leader, so a key is verified only against this member's own state.
+        """
+        try:
+            caller = self._caller(request)
+        except FaunaError as error:
+            respond(error_response(error))
+            return
+
+        def reply(status: ClusterStatus | None) -> None:
+            respond(_NOT_JOINED if status is None else Response(200, msgspec.json.encode(status)))
+
+        is_root_secret = caller.claim is None and not caller.path and caller.role == "admin"
+        if is_root_secret or self._database.is_root_admin_key(caller):
+            self._database.status(reply)
+        else:
+            text = "The cluster status requires an admin secret of the root database."
+            respond(protocol_error(403, "forbidden", text))
+
     def _members(self, *, listed: bool) -> Response:
         cluster = self._database.members()
         if cluster is None:
-            return protocol_error(503, "time_out", "This member has not joined a cluster yet.")
+            return _NOT_JOINED
         if not listed:
             cluster = msgspec.structs.replace(cluster, cluster_id="", members=())
         return Response(200, msgspec.json.encode(cluster))

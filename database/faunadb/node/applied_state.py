@@ -305,6 +305,23 @@ class AppliedState:
         except OverBudget:
             return False
 
+    def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
+        """Return whether `caller` is an admin key of the root database, by the stored state."""
+        claim, is_scoped = caller.claim, caller.path or caller.requested_role not in ("", "admin")
+        if claim is None or claim.kind != "key" or is_scoped:
+            return False
+        ts = max(self.last_ts, now_us)
+        try:
+            with self._kv.read() as reader:
+                root = self._engine.view(reader, _no_schema, ts, _defer_id_to_worker)
+                view, key = select_database(root, claim, ())
+                return key is not None and key.data.get("role") == "admin" and not view.ancestors
+        except Unauthorized:
+            return False
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return False
+
     def tenant_of(self, caller: Caller) -> Tenant:
         if caller.claim is None and not caller.path:
             return ROOT_TENANT
@@ -540,6 +557,10 @@ def _payload(entry: Entry) -> Payload | None:
 def _defer_id_to_leader(_: int) -> int:
     """Reroute a read that needs a new ID, as a cursor or computed field may, to the leader."""
     raise NotReadOnly
+
+
+def _no_schema(database: int) -> Schema:
+    return Schema(database, 0, {}, {}, {})
 
 
 def _defer_id_to_worker(_: int) -> int:

@@ -126,7 +126,7 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         member_task = group.create_task(running.run())
         http_task = group.create_task(http_server.run())
         await _elect_and_enable_writes(running)
-        database.running = running
+        database.attach(running, http_server.state.queries)
         port = await http_server.start(settings.client_listen.host, settings.client_listen.port)
         address = Address(settings.client_listen.host or "localhost", port)
         await asyncio.to_thread(on_ready, f"http://{address}")

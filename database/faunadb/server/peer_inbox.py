@@ -12,6 +12,7 @@ from faunadb.net.frames import Rejection, RejectReason
 from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, Term
 from faunadb.raft.messages import InstallSnapshot, Message
+from faunadb.server.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
 from faunadb.server.context import MemberContext
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, halt
 from faunadb.server.log import Logger
@@ -24,6 +25,7 @@ class PeerInbox:
         self, context: MemberContext, logger: Logger, on_removed: Callable[[], None]
     ) -> None:
         self._context, self._log, self._on_removed = context, logger, on_removed
+        self.collector: StatusCollector | None = None  # set once the member runs
 
     @property
     def _node(self) -> MemberDriver | None:
@@ -35,7 +37,9 @@ class PeerInbox:
             self._node.received(nonce, message)
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
-        if self._node is not None:
+        if kind == STATUS_MESSAGE_KIND and self.collector is not None:
+            self.collector.received(sender, body)
+        elif self._node is not None:
             self._node.received_node_message(sender, kind, body)
 
     def on_lost(self, member: MemberId) -> None:

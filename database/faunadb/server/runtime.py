@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from faunadb.api.query_statistics import QueryStatistics
 from faunadb.cache import MEMO
 from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
@@ -26,7 +27,7 @@ from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt, TooManyPending
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.net.tls import split_name
-from faunadb.node.admin.models import ClientCluster, ClientMember
+from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.applied_state import AppliedState
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
@@ -41,6 +42,7 @@ from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.audit_log import AuditWriter
 from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.cluster_status import StatusCollector
 from faunadb.server.collation_check import CollationCheck
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
@@ -77,7 +79,7 @@ class RunningMember:
         *,
         flush_peers: Callable[[], None] = lambda: None,
     ) -> None:
-        self._loop, self._files = asyncio.get_running_loop(), opener.files
+        self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.directory, restored = opened
         identity = self.directory.identity
         clock, random = SystemClock(), SystemRandom()
@@ -138,7 +140,7 @@ class RunningMember:
     ) -> SnapshotManager:
         return SnapshotManager(
             self.directory,
-            self._files,
+            self.files,
             self.wal,
             self._flusher,
             transfer=transfer,
@@ -230,7 +232,7 @@ class RunningMember:
 
     def _free_bytes(self) -> float:
         try:
-            return self._files.free_bytes()
+            return self.files.free_bytes()
         except OSError:
             return math.inf  # the disk has failed, so do not report it as full
 
@@ -265,6 +267,12 @@ class MemberDatabase:
     def __init__(self, scheme: str, client_port: int) -> None:
         self._scheme, self._client_port = scheme, client_port
         self.running: RunningMember | None = None
+        self.collector: StatusCollector | None = None
+
+    def attach(self, running: RunningMember, queries: QueryStatistics) -> None:
+        """Start serving from `running`. `queries` are the statistics of the client port."""
+        self.running = running
+        self.collector = StatusCollector(running.node.member, running.peers, running.files, queries)
 
     @property
     def node(self) -> MemberDriver | None:
@@ -331,6 +339,18 @@ class MemberDatabase:
         voters, member = len(configuration.voters), running.node.member
         cluster_id = member.identity.cluster_id.hex()
         return ClientCluster(cluster_id, voters, len(members) - voters, members, member.now_us())
+
+    def is_root_admin_key(self, caller: Caller) -> bool:
+        if (running := self.running) is None:
+            return False
+        now_us = running.node.member.now_us()
+        return bool(running.node.act(running.state.is_root_admin_key, caller, now_us))
+
+    def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
+        if self.collector is None:
+            done(None)
+        else:
+            self.collector.collect(done)
 
     def ping(self, scope: str) -> bool:
         if scope == "node":

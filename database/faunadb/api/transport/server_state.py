@@ -43,6 +43,7 @@ class ServerState:
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500
         self.durations = Histogram()
+        self.queries = routes.queries
         self.closing = False  # keep serving, but ask each client to use a new connection
         self.draining = False  # finish the requests in flight, then close connections
         self.too_large = error_response(RequestTooLarge("Request entity is too large"))

@@ -206,6 +206,47 @@ class ClientCluster(msgspec.Struct, frozen=True):
     time_us: int  # cluster time since the Unix epoch; 0 while unknown
 
 
+class MemberReport(msgspec.Struct, frozen=True):
+    """A member's own figures. Members send it to each other, so a new field needs a default."""
+
+    version: str
+    uptime_s: float  # monotonic; the totals start again from 0 when it decreases
+    raft_state: str  # a value of `raft.events.Role`
+    term: int
+    leader: int | None  # the leader that this member knows of
+    commit_index: int
+    applied_index: int
+    disk_used_bytes: int | None  # of the whole volume; None if the file system fails
+    disk_total_bytes: int | None
+    writes: Writes  # the writes that this member has space for
+    queries_total: int
+    queries_failed_total: int
+    latency_counts: tuple[int, ...]  # queries in each bucket, then those above the last bound
+    latency_sum_s: float
+
+
+class MemberSummary(msgspec.Struct, frozen=True):
+    """One member in `ClusterStatus`. `lag_entries` and `report` are None unless `reachable`."""
+
+    id: int
+    name: str
+    role: Literal["leader", "voter", "learner"]
+    reachable: bool  # it responded to this request
+    connected: bool  # the responding member has a connection to it
+    lag_entries: int | None  # the highest commit index of any report, minus its applied index
+    report: MemberReport | None
+
+
+class ClusterStatus(msgspec.Struct, frozen=True):
+    """The response of `GET /cluster/1/status`, as member `member_id` sees the cluster."""
+
+    member_id: int
+    leader: int | None
+    term: int
+    latency_bounds_s: tuple[float, ...]
+    members: tuple[MemberSummary, ...]
+
+
 # ---------------------------------------------------------------- requests
 
 

@@ -28,6 +28,7 @@ ROUTES = [
     ("GET", "/schema/1/files"),
     ("GET", "/environment/1"),
     ("GET", "/cluster/1"),
+    ("GET", "/cluster/1/status"),
     ("GET", "/export/1"),
 ]
 
