@@ -81,6 +81,7 @@ nav:
           - how-to/limit-tenants.md
           - how-to/streams.md
           - how-to/bulk-changes.md
+          - how-to/export.md
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
           - how-to/point-in-time-without-kubernetes.md

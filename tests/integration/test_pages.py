@@ -202,6 +202,13 @@ def test_streams_guide(tmp_path: Path) -> None:
     assert '{"type":"status"' in output
 
 
+def test_export_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/export.md", tmp_path)
+
+    assert "Collections: 4, documents: 106, credentials: 1." in output
+    assert '"title":"Pride and Prejudice"' in output
+
+
 def test_bulk_changes_guide(tmp_path: Path) -> None:
     """Five batches update every document, and five more delete all but ten."""
     output = run_page("how-to/bulk-changes.md", tmp_path)

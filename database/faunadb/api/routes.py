@@ -24,6 +24,7 @@ from faunadb.api.auth.jwt import KeyProvider
 from faunadb.api.console import Console, is_console_path
 from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
+from faunadb.api.exports import PAGE_PATH, START_PATH, ExportResponses, parse_export_request
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
@@ -58,8 +59,13 @@ _METHODS = {
     "/stream/1": ("POST",),
     "/feed/1": ("POST",),
     "/environment/1": ("GET",),
+    START_PATH: ("POST",),
+    PAGE_PATH: ("POST",),
 }
-_UNSUPPORTED_PREFIXES = ("/export/1",)
+_EXPORT_UNSUPPORTED = (
+    "This server does not write exports itself. Run `faunadb export DESTINATION`, which writes a "
+    "database to a folder or an object store."
+)
 _INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
 _NOT_JOINED = protocol_error(503, "time_out", "This member has not joined a cluster yet.")
 TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
@@ -125,9 +131,11 @@ class Routes:
         self.gate = Gate(database, authenticator, keys)
         self.streams = streams
         self.queries = QueryStatistics()
+        self.exports = ExportResponses(audit)
         self._handlers = {
             "/query/1": self._query, "/feed/1": self._feed, "/stream/1": self._stream,
             "/environment/1": self._environment, "/cluster/1/status": self._status,
+            START_PATH: self._export, PAGE_PATH: self._export,
         }  # fmt: skip
 
     def handle(self, request: Request, respond: Respond) -> None:
@@ -183,8 +191,9 @@ class Routes:
             self._schema(request, path, query_string, respond)
         elif is_console_path(path):
             respond(self._console.response(request.method, path, request.headers))
-        elif path.startswith(_UNSUPPORTED_PREFIXES):
-            self._unsupported(path, request, respond)
+        elif path.startswith("/export/1"):
+            refusal = protocol_error(400, "disabled_feature", _EXPORT_UNSUPPORTED)
+            self._respond_if_authenticated(request, respond, lambda: refusal)
         elif is_probe(request.method, path, request.body):
             self._probe(request, respond)
         elif (request.method, path) in UNSUPPORTED_RESPONSES:
@@ -218,6 +227,24 @@ class Routes:
             respond(schema_response(schema_request, outcome, colors=colors))
 
         request.cancel = self._database.submit(query, reply)
+
+    def _export(self, request: Request, respond: Respond) -> None:
+        try:
+            caller = self._caller(request)
+            export = parse_export_request(request.target.partition("?")[0], request.body)
+        except FaunaError as error:
+            respond(error_response(error))
+            return
+        query = Query(
+            b"",
+            caller=caller,
+            timeout_ms=self._timeout_ms_max,
+            source=request.source,
+            export=export,
+        )
+        request.cancel = self._database.submit(
+            query, lambda outcome: respond(self.exports.response(export, outcome))
+        )
 
     def _probe(self, request: Request, respond: Respond) -> None:
         try:
@@ -386,8 +413,3 @@ class Routes:
         if not listed:
             cluster = msgspec.structs.replace(cluster, cluster_id="", members=())
         return Response(200, msgspec.json.encode(cluster))
-
-    def _unsupported(self, path: str, request: Request, respond: Respond) -> None:
-        text = f"{path[:100]} is not supported by this server yet."
-        response = protocol_error(400, "disabled_feature", text)
-        self._respond_if_authenticated(request, respond, lambda: response)

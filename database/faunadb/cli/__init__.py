@@ -5,6 +5,7 @@
     init, status, member, ...  call the admin API          main.py, admin.py
     backup, restore, ...       manage backups              backup_commands.py, backup.py
     archive                    archive the log             backup_commands.py, archive.py
+    export                     export a database           export/
     inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
 The exit codes are defined in `server/exit_codes.py`.

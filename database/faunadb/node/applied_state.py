@@ -367,7 +367,7 @@ class AppliedState:
         return self._is_read_only_in(schema, query)
 
     def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
-        if query.feed is not None:
+        if query.feed is not None or query.export is not None:
             return True
         if query.schema is not None:
             return not query.schema.writes
@@ -442,7 +442,7 @@ class AppliedState:
 
         It may have run out before it was compiled, and a worker discards the writes of a read.
         """
-        if query.feed is not None:
+        if query.feed is not None or query.export is not None:
             return True
         try:
             schema = self._schema_at(query.caller, ts)
@@ -481,6 +481,8 @@ class AppliedState:
         view, context = entered
         if is_large(query) or (query.schema and query.schema.writes):
             return NotReadOnly()
+        if query.export is not None:
+            raise OverBudget  # a page takes too long for the event loop
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
         prepared = self._engine.programs.prepare(

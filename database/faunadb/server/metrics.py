@@ -64,6 +64,11 @@ class _Collector:
         for kind, count in http_state.failures.totals.items():
             failures.add_metric([kind], float(count))
         yield failures
+        yield _counter(
+            "export_documents",
+            "Documents and credentials that this member has sent for exports.",
+            http_state.exports.documents_total,
+        )
         yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
             "requests_in_flight",

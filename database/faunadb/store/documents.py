@@ -31,8 +31,10 @@ def decode_version(
     raw: bytes, ts: int | None, number: int, doc_id: int, coll: CollectionDefinition | None
 ) -> Document:
     """Return the result of `decode_document` for a known collection `number` and ID."""
-    data = visible(mvcc.decode_fields(raw, ts))
-    if coll is not None and coll.migrations:
+    data = mvcc.decode_fields(raw, ts)
+    if coll is None:
+        data = visible(data)
+    elif coll.migrations:
         data = _migrate(coll, data, ts)
     return Document(number, doc_id, ts, data, None if raw[0] == mvcc.LIVE else mvcc.decode_ttl(raw))
 

@@ -55,6 +55,7 @@ from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.rows import DocumentRows, IndexRows
 from faunadb.store.saved_view import SavedView, look_up
+from faunadb.store.schema import load_schema, schema_version
 
 # About 400 days, chosen so that the hour, minute and second differ too.
 TIME_PROBE_OFFSET_US = 34_587_197_123_457
@@ -146,6 +147,13 @@ class QueryView:
             generate_id=self._generate_id,
             computer=self._computer,
         )
+
+    def with_schema_at(self, ts: int) -> "QueryView":
+        """Return a view like `at` that uses the schema of that time. The horizon is not checked."""
+        view, reader, scope = self.at(ts), self._buffer.reader, self.schema.scope
+        if ts < self.schema.version:
+            view.schema = load_schema(reader, scope, schema_version(reader, scope, ts))
+        return view
 
     def save(self, lookups_max: int) -> SavedView | None:
         """Return the state of a view without writes, or None if it has made too many lookups."""

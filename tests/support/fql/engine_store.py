@@ -47,7 +47,7 @@ class EngineStore:
     ) -> dict[str, Any]:
         """Return the status, data or error, summary and statistics of a query."""
         body = json.dumps({"query": text, "arguments": arguments}).encode()
-        return self._execute(Query(body, form, _caller(who), hints=True), commit=commit)
+        return self._execute(Query(body, form, caller_of(who), hints=True), commit=commit)
 
     def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:
         """Return the data of a query that succeeds."""
@@ -62,13 +62,15 @@ class EngineStore:
         return str(response["data"]["code"])
 
     def schema(self, request: SchemaRequest, who: str = "admin") -> dict[str, Any]:
-        return self._execute(Query(b"", caller=_caller(who), schema=request), commit=request.writes)
+        return self._execute(
+            Query(b"", caller=caller_of(who), schema=request), commit=request.writes
+        )
 
     def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
         """Return a page of events, or the message of an invalid request under "invalid"."""
         self.now_us += SECOND_US
         params = EvaluationParams(self.now_us, _budget(), lambda: False, self.world.ids.generate)
-        query = Query(b"", caller=_caller(who), feed=request)
+        query = Query(b"", caller=caller_of(who), feed=request)
         with self.world.kv.read() as reader:
             try:
                 response = self.engine.feed(query, self._schemas(reader), reader, params)
@@ -81,6 +83,10 @@ class EngineStore:
         return lambda number: self.world.schemas.at(reader, number, self.now_us)
 
     def _execute(self, query: Query, *, commit: bool) -> dict[str, Any]:
+        return _decoded(self.respond(query, commit=commit), self.now_us)
+
+    def respond(self, query: Query, *, commit: bool) -> QueryResponse:
+        """Return the engine's own response to any request."""
         self.now_us += SECOND_US
         with self.world.kv.read() as reader:
             ids = self.world.ids.generate
@@ -88,7 +94,7 @@ class EngineStore:
             response, view = self.engine.execute(query, root, _budget())
             if commit and response.http_status == 200:
                 self._commit(view)
-        return _decoded(response, self.now_us)
+        return response
 
     def _commit(self, view: QueryView) -> None:
         effects = view.effects(self.world.overlay.last, LEADER_TERM)
@@ -101,7 +107,7 @@ def _budget() -> Budget:
     return Budget(STEPS_MAX, deep=True)
 
 
-def _caller(who: str) -> Caller:
+def caller_of(who: str) -> Caller:
     claim = decode_secret(who)
     *path, role = who.split(":")
     return Caller(role, tuple(path)) if claim is None else Caller("", claim=claim)

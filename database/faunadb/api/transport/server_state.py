@@ -28,6 +28,7 @@ class ServerState:
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
         self.limits, self.now_s = limits, now_s
         self._routes, self.gate, self.failures = routes, routes.gate, routes.failures
+        self.exports = routes.exports
         self.input = InputBudgets(
             limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
         )

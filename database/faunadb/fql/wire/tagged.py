@@ -319,9 +319,12 @@ def fill_transaction_time(response: bytes, ts: int) -> bytes:
     return response.replace(TIME_SENTINEL, format_nanos(ts * 1000).encode())
 
 
+_NESTED_MODULES = {"Collection.Deleted": "Deleted", "FQL.Schema": "Schema"}
+
+
 def _unqualified(name: str) -> str:
-    """Return a module name without its parent, such as `Deleted` for `Collection.Deleted`."""
-    return name.rpartition(".")[2]
+    """Return a module name without its parent. A dot in an imported collection's name is kept."""
+    return _NESTED_MODULES.get(name, name)
 
 
 _UNTAGGED_TYPES = frozenset({str, bool, type(None)})

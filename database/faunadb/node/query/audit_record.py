@@ -23,7 +23,7 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     changes = view.catalog.changes()
     if not changes:
         return effects
-    actor, database = _actor(query.caller, view), database_path(view.ancestors)
+    actor, database = actor_of(query.caller, view), database_path(view.ancestors)
     record = msgspec.msgpack.encode(AuditRecord(actor, query.source, database, changes))
     pairs_count = len(effects.writes) + len(effects.deferred)
     size_bytes = view.bytes_written + PAIR_BYTES * pairs_count + len(record)
@@ -35,7 +35,8 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     return msgspec.structs.replace(effects, audit=record)
 
 
-def _actor(caller: Caller, view: QueryView) -> Actor:
+def actor_of(caller: Caller, view: QueryView) -> Actor:
+    """Describe a caller that `view` has authenticated."""
     claim = caller.claim
     if claim is None:
         return Actor("root", scope="" if caller.role == "admin" else caller.role)

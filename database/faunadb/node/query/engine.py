@@ -39,6 +39,7 @@ from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.query.audit_record import with_audit_record
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
+from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
@@ -307,6 +308,8 @@ class QueryEngine:
         if isinstance(entered, QueryResponse):
             return entered, view
         view, context = entered
+        if query.export is not None:
+            return export_response(query, view, context, budget), view
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
         prepared = self.programs.prepare(

@@ -15,6 +15,7 @@ from faunadb.errors import FaunaError
 from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.query.export_request import ExportRequest
 from faunadb.node.query.feed_request import FeedRequest
 from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
 
@@ -63,6 +64,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     tenant: Tenant = ROOT_TENANT  # set by the member that received the request
     source: str = ""  # the client's IP address, for the audit log
     max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
+    export: ExportRequest | None = None  # set for an export request, whose `body` is empty
 
 
 class NotReadOnly(Exception):

@@ -35,6 +35,7 @@ def test_ping_reports_the_health_of_the_requested_scope(server: ServerThread) ->
         ("POST", "/stream/1", 400, "invalid_request"),
         ("POST", "/feed/1", 400, "invalid_request"),
         ("GET", "/export/1", 400, "disabled_feature"),
+        ("POST", "/export/1/page", 400, "invalid_request"),
     ],
 )
 def test_invalid_routes_have_distinct_error_codes(
@@ -44,6 +45,14 @@ def test_invalid_routes_have_distinct_error_codes(
     response = httpx.request(method, server.url + path, headers=AUTH)
 
     assert (status, code) == (response.status_code, response.json()["error"]["code"])
+
+
+def test_faunas_export_endpoint_names_the_command(server: ServerThread) -> None:
+    body = {"doc_format": "tagged", "datafile_format": "jsonl"}
+    response = httpx.put(f"{server.url}/export/1/first", json=body, headers=AUTH)
+
+    assert 400 == response.status_code
+    assert "faunadb export DESTINATION" in response.json()["error"]["message"]
 
 
 def test_requests_without_a_secret_get_401(server: ServerThread) -> None:

@@ -1,0 +1,6 @@
+"""`faunadb export`, which writes one database as of one point in time.
+
+command.py   the options and the output
+writer.py    the layout of the files, and their transfer to a folder or an object store
+source.py    the requests to the cluster, with retries and failover
+"""

@@ -1,0 +1,54 @@
+"""The requests and responses of `/export/1/start` and `/export/1/page`.
+
+The server keeps no state for an export, so any member can answer any of its requests.
+"""
+
+from typing import Annotated
+
+import msgspec
+
+from faunadb.model.values import LONG_MAX
+
+LAST_ID = LONG_MAX
+_Natural = Annotated[int, msgspec.Meta(ge=0, le=LONG_MAX)]
+
+
+class ExportSnapshot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The point in time of an export, in microseconds.
+
+    `origin` identifies the database and the cluster's incarnation. It changes if the database is
+    recreated or restored, because the same time then has other data.
+    """
+
+    ts: _Natural
+    origin: Annotated[str, msgspec.Meta(max_length=64)]
+
+
+class ExportRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request for the documents that follow the ID `after`. Without `snapshot`, a start."""
+
+    snapshot: ExportSnapshot | None = None
+    collection: _Natural = 0
+    after: _Natural | None = None
+
+
+class ExportedCollection(msgspec.Struct, frozen=True):
+    id: int
+    name: str
+
+
+class ExportStart(msgspec.Struct, frozen=True):
+    """The content of a snapshot. `collections` begins with those whose history ends first."""
+
+    snapshot: ExportSnapshot
+    schema_files: dict[str, str]
+    collections: tuple[ExportedCollection, ...]
+
+
+class ExportDetails(msgspec.Struct, frozen=True):
+    """The `stats` of a response, which the HTTP server acts on instead of sending them."""
+
+    after: int | None = None  # the ID after which the next page begins; None after the last
+    documents: int = 0
+    audit_action: str = ""
+    audit_fields: dict[str, object] = {}

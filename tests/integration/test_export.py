@@ -1,0 +1,80 @@
+"""Tests of `faunadb export` with real members and a real object store."""
+
+import gzip
+import json
+from pathlib import Path
+
+import pytest
+
+from faunadb.backup.object_store import FolderObjectStore, open_store
+from faunadb.cli.connection import Connection
+from faunadb.cli.export.source import ExportSource
+from faunadb.cli.export.writer import write_export
+from support.process.cluster import SECRET, cluster, run_program, wait_until
+from support.process.dev_server import dev_server, free_listen_address
+from support.s3 import s3_server
+
+pytestmark = pytest.mark.process
+DOCUMENTS = 30  # of 100 kB each, which are three pages
+FILL = f"""
+let ten = text => Array.sequence(0, 10).map(_ => text).fold("", (all, one) => all + one)
+let text = ten(ten(ten(ten("0123456789"))))
+Array.sequence(0, {DOCUMENTS}).forEach(n => Note.create({{ id: ID(n), text: text }}))
+"""
+
+
+def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_path: Path) -> None:
+    with cluster(3) as members:
+        first = members.leader()
+        assert first.query('Collection.create({ name: "Note" }).name').data
+        assert 200 == first.query(FILL, timeout_s=60).status
+        killed, retries = [], []
+
+        def on_progress(_: str, documents: int, __: bool) -> None:
+            if documents and not killed:
+                assert 200 == first.query("Note.all().forEach(.delete())", timeout_s=60).status
+                members.move_leadership(first)
+                first.kill()
+                killed.append(documents)
+
+        connection = Connection(first.address.endpoint, SECRET)
+        with connection.client() as http:
+            source = ExportSource(connection, http, retries.append)
+            write_export(
+                source, FolderObjectStore(tmp_path), compress=False, on_progress=on_progress
+            )
+
+    lines = (tmp_path / "collections/Note/Note_00_000000.jsonl").read_text().splitlines()
+    assert list(range(DOCUMENTS)) == [int(json.loads(line)["id"]) for line in lines]
+    assert killed[0] < DOCUMENTS
+    assert retries
+
+
+@pytest.mark.extended
+def test_child_database_is_exported_to_an_object_store(tmp_path: Path) -> None:
+    with dev_server(tmp_path) as server, s3_server(tmp_path / "s3") as s3:
+        server.query('Database.create({ name: "shop" }).name')
+        for text in ('Collection.create({ name: "Note" })', 'Note.create({ text: "a" })'):
+            server.query(text, secret=f"{SECRET}:shop:admin")
+        url = s3.url("exports/shop")
+        command = ["export", url, "--endpoint", server.endpoint, "--secret", SECRET, "--gzip"]
+        command += ["--database", "shop", "--credentials-dir", str(s3.credentials)]
+
+        assert "documents: 1," in run_program(*command).stdout
+        assert "is not empty" in run_program(*command, check=False).stderr
+
+        store = open_store(url, s3.credentials)
+        data_file = "collections/Note/Note_00_000000.jsonl.gz"
+        assert {data_file, "manifest.json", "schema/main.fsl"} == {o.key for o in store.list("")}
+        assert "a" == json.loads(gzip.decompress(store.get(data_file, 1000)))["text"]
+        wait_until(lambda: 'export.start database="/shop"' in server.log.read_text(), "audited")
+
+
+def test_unreachable_server_is_reported_and_leaves_no_file(tmp_path: Path) -> None:
+    endpoint = f"http://{free_listen_address()}"
+
+    failed = run_program("export", str(tmp_path / "out"), "--endpoint", endpoint, check=False)
+
+    assert 1 == failed.returncode
+    assert failed.stderr.startswith(f"Error: cannot export: no response from {endpoint}")
+    assert [] == list(tmp_path.iterdir())
