@@ -138,6 +138,7 @@ class _Connection(asyncio.Protocol):
         self._protocol: Http1 | Http2 | None = None
         self._first_bytes = b""
         self._began_s = state.now_s()
+        self._closing_since_s: float | None = None  # reset whenever the client reads its backlog
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
@@ -198,11 +199,18 @@ class _Connection(asyncio.Protocol):
             self._protocol.pause()
 
     def resume_writing(self) -> None:
+        self._closing_since_s = None
         if self._paced.resume() and self._protocol is not None:
             self._protocol.resume()
 
     def expire(self, now_s: float) -> None:
-        if self._protocol is not None:
+        # Closing waits for the unsent output, even if that is too little to pause the connection.
+        if self._closing_since_s is None and self._paced.is_closing():
+            self._closing_since_s = now_s
+        since_s = self._closing_since_s
+        if since_s is not None and now_s - since_s > self._state.limits.write_s:
+            self.abort()
+        elif self._protocol is not None:
             self._protocol.expire(now_s)
             self._intake.measure()
         elif now_s - self._began_s > self._state.limits.request_s or self._state.draining:

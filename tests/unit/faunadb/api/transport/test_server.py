@@ -346,6 +346,21 @@ def test_client_that_does_not_read_is_dropped() -> None:
         assert 0 == server.http_server.state.bodies_bytes
 
 
+def test_closing_connection_with_little_unread_output_is_dropped() -> None:
+    """The response fills the socket's buffers, but is too small to pause the connection."""
+    with running_server(Limits(write_s=0.1)) as server, connected(server, 4096) as sock:
+        wait_until(lambda: server.http_server.state.connections == 1)
+        (connection,) = server.http_server._connections
+        accepted = connection._paced.get_extra_info("socket")
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        sock.sendall(http1_query("x" * 100_000, b"connection: close\r\n"))
+
+        wait_until(lambda: server.http_server.state.connections == 0)
+
+        assert 1 == len(server.database.queries)
+        assert 0 == server.http_server.state.unsent_bytes
+
+
 def test_clients_that_do_not_read_share_one_limit() -> None:
     """Clients that are each within their own limit could still exhaust memory together."""
     with (
