@@ -65,6 +65,7 @@ class ChunkReader:
         assert rest == 0
         try:
             data = self._file.pread(CHUNK_BYTES, offset)
+            self._file.drop_cache(CHUNK_BYTES, offset)  # it would displace the live state
         except OSError as error:
             raise Corrupt("snapshot", f"{self.path}: chunk {number}: {error}") from error
         if crc32c(data) != self._manifest.chunk_crc(number):

@@ -52,7 +52,10 @@ class ChunkSink(Protocol):
         ...
 
     async def add(self, offset: int, data: bytes) -> int:
-        """Store a chunk and return the offset of the next one."""
+        """Store a chunk and return the offset of the next one.
+
+        Up to `WINDOW_CHUNKS` calls overlap. They must take effect and return in call order.
+        """
         ...
 
     async def finish(self) -> bool:
@@ -115,11 +118,11 @@ async def receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: 
     """Receive one snapshot into `sink` and close the channel. Any error aborts the connection."""
     try:
         complete = await _receive(channel, frames, sender, sink)
-    except (Malformed, OSError, TimeoutError):
+    except* (Malformed, OSError, TimeoutError):
         channel.abort()
-        return
-    channel.send(FrameType.SNAPSHOT_DONE, b"\x01" if complete else b"\x00")
-    channel.close()
+    else:
+        channel.send(FrameType.SNAPSHOT_DONE, b"\x01" if complete else b"\x00")
+        channel.close()
 
 
 async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: ChunkSink) -> bool:
@@ -128,9 +131,17 @@ async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink:
         raise Malformed(f"expected SNAPSHOT_BEGIN, got {begin.kind.name}")
     next_offset = await sink.begin(sender, *decode_begin(begin.body))
     channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset, bytes((WINDOW_CHUNKS,))))
-    while (frame := await frames.next(STEP_TIMEOUT_S)).kind is FrameType.SNAPSHOT_CHUNK:
-        next_offset = await sink.add(*decode_chunk(frame.body))
-        channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset))
+    window = asyncio.Semaphore(WINDOW_CHUNKS)
+
+    async def store(offset: int, data: bytes) -> None:
+        channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(await sink.add(offset, data)))
+        window.release()
+
+    # The sink gets each chunk on arrival, so that the disk never waits for the busy event loop.
+    async with asyncio.TaskGroup() as group:
+        while (frame := await frames.next(STEP_TIMEOUT_S)).kind is FrameType.SNAPSHOT_CHUNK:
+            await window.acquire()
+            group.create_task(store(*decode_chunk(frame.body)))
     if frame.kind is not FrameType.SNAPSHOT_END:
         raise Malformed(f"expected SNAPSHOT_END, got {frame.kind.name}")
     return await sink.finish()

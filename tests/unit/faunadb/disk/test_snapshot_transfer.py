@@ -28,7 +28,7 @@ from faunadb.disk.space import last_reserve_bytes
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
-from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
+from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines, SimFile
 from support.disk.member import LogModel, Storage, describe
 
 
@@ -257,6 +257,17 @@ def test_paced_writes_limit_the_writeback_lag(tmp_path: Path) -> None:
         for at in range(0, 3 * WRITEBACK_LAG_BYTES, CHUNK_BYTES):
             write_paced(file, bytes(CHUNK_BYTES), at)
             assert min(file.size(), WRITEBACK_LAG_BYTES) == file.size() - file.out_bytes
+
+
+def test_sender_does_not_keep_chunks_in_the_page_cache(
+    source: ChunkReader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dropped: list[tuple[int, int]] = []
+    monkeypatch.setattr(SimFile, "drop_cache", lambda _, *span: dropped.append(span))
+
+    source.chunk(CHUNK_BYTES)
+
+    assert [(CHUNK_BYTES, CHUNK_BYTES)] == dropped
 
 
 def test_sender_does_not_send_corrupt_chunk(sender: Storage, source: ChunkReader) -> None:

@@ -429,8 +429,10 @@ class BlockedSink(MemorySink):
     def __init__(self) -> None:
         super().__init__()
         self.receiving, self.unblocked = asyncio.Event(), asyncio.Event()
+        self.calls = 0
 
     async def add(self, offset: int, data: bytes) -> int:
+        self.calls += 1
         self.receiving.set()
         await self.unblocked.wait()
         return await super().add(offset, data)
@@ -473,7 +475,7 @@ async def test_one_window_of_chunks_is_sent_without_acknowledgement(
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
         sending = group.create_task(a.network.send_snapshot(b.id, source))
-        await until(lambda: len(source.offsets) >= window)
+        await until(lambda: sink.calls >= window)  # the sink need not finish one to get the next
         await asyncio.sleep(0.05)
         in_flight = source.offsets[:]
         sink.unblocked.set()
