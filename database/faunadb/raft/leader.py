@@ -60,7 +60,10 @@ def become_leader(s: State) -> None:
 
 def tick(s: State) -> None:
     """Send heartbeats when they are due, or step down if contact with a quorum is lost."""
+    was_partial, s.read_quorum = bool(s.read_quorum), ()
     if s.now - s.heartbeat_at < s.config.heartbeat_ticks:
+        if was_partial and s.reads.running:
+            _begin_round(s)  # A member of that quorum may have failed.
         return
     s.heartbeat_at = s.now
     if s.now - _last_quorum_contact(s) > s.config.election_ticks:
@@ -99,7 +102,7 @@ def _update_peers(s: State) -> None:
         if progress is None or peer.nonce not in {b"", progress.nonce}:
             progress = Progress(peer.id, peer.nonce, last=s.log.last.index, now=s.now)
         peers[peer.id] = progress
-    s.peers = peers
+    s.peers, s.read_quorum = peers, ()
 
 
 def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
@@ -259,6 +262,7 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     peer = s.peers.get(m.sender)
     if peer is None:
         return
+    is_first_in_tick = peer.last_contact_at < s.now
     peer.last_contact_at, peer.stall_ticks, peer.paused = s.now, m.stall_ticks, False
     if m.round > peer.round_acked:
         peer.round_acked = m.round
@@ -267,8 +271,9 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     peer.update_catch_up(s.log.last.index, s.now)
     if peer.match == s.log.last.index or peer.state is ProgressState.SNAPSHOT:
         return
-    if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE:
-        # Nothing more can be sent, but some entries are unacknowledged.
+    if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE and is_first_in_tick:
+        # Nothing more can be sent, but some entries are unacknowledged. They are usually still
+        # being synced, so this is not repeated for every read round.
         _send_empty_append(s, peer)
 
 
@@ -345,11 +350,17 @@ def _queue_read(s: State, read: QueuedRead) -> None:
 
 
 def _begin_round(s: State) -> None:
-    """Send a round of heartbeats to confirm leadership for all queued reads."""
+    """Send a round of heartbeats to confirm leadership for all queued reads.
+
+    The first round of a tick goes to all voters. Later ones go only to the quorum that confirmed it
+    first, which halves the messages of a busy leader.
+    """
     if not s.own_term_committed:
         return
     round_ = s.reads.begin()
-    _send_heartbeats(s, round_, sorted(s.membership.voters | s.membership.outgoing))
+    _send_heartbeats(
+        s, round_, s.read_quorum or sorted(s.membership.voters | s.membership.outgoing)
+    )
     _confirm_reads(s)
 
 
@@ -358,6 +369,8 @@ def _confirm_reads(s: State) -> None:
     reached = {member: peer.round_acked for member, peer in s.peers.items()}
     reached[s.me] = s.reads.round
     round_ = joint_value(s.membership.voters, s.membership.outgoing, reached)
+    if round_ == s.reads.round and s.reads.running and not s.read_quorum:
+        s.read_quorum = tuple([m for m, peer in s.peers.items() if peer.round_acked == round_])
     for read in s.reads.confirm(round_):
         if read.origin == NO_MEMBER:
             s.complete_read(read, s.log.commit)

@@ -126,6 +126,7 @@ class State:
     - `peers` holds the replication progress of every other member.
     - `term_start_index` is the index of the NOOP entry of the current term.
     - `heartbeat_at` is when the periodic heartbeats were last sent.
+    - `read_quorum` holds the peers that were the first to confirm a read round in this tick.
     - `uncommitted_bytes` is the size of the entries after the commit index.
     - `transfer_to` and `transfer_until` are the target and deadline of a leadership transfer.
     - `change_token` identifies the membership change in progress, if any.
@@ -138,10 +139,11 @@ class State:
         "role", "now", "contact_at", "timer_reset_at", "timeout", "votes", "yielded_in_term",
         "stall_ticks", "installing",
         "reads", "peers", "term_start_index", "heartbeat_at", "uncommitted_bytes", "transfer_to",
-        "transfer_until", "change_token", "blocks", "_sequence", "_written", "_tokens",
-        "_hard_sequence", "_persisted_sequence", "messages", "messages_synced", "reads_ready",
-        "send_snapshot", "read_log", "changes", "install_snapshot", "proposal_dropped",
-        "_new_entries", "_truncate_from", "_reported_role", "_configuration_changed",
+        "transfer_until", "change_token", "read_quorum", "blocks", "_sequence", "_written",
+        "_tokens", "_hard_sequence", "_persisted_sequence", "messages", "messages_synced",
+        "reads_ready", "send_snapshot", "read_log", "changes", "install_snapshot",
+        "proposal_dropped", "_new_entries", "_truncate_from", "_reported_role",
+        "_configuration_changed",
     )  # fmt: skip
 
     def __init__(
@@ -163,9 +165,7 @@ class State:
         self.joined = restored.joined or self.log.last.index > 0
         self.role = self.passive_role()
 
-        self.now = 0
-        self.contact_at = 0
-        self.timer_reset_at = 0
+        self.now = self.contact_at = self.timer_reset_at = 0
         self.timeout = 0
         self.votes: dict[MemberId, bool] = {}
         self.yielded_in_term: Term | None = None
@@ -181,6 +181,7 @@ class State:
         self.transfer_to = NO_MEMBER
         self.transfer_until = 0
         self.change_token: int | None = None
+        self.read_quorum: tuple[MemberId, ...] = ()
         self.blocks: dict[int, tuple[bytes, int]] = {}
 
         # WAL writes that were issued and completed.
