@@ -86,6 +86,7 @@ from faunadb.raft.state import NO_MEMBER
 TICK_S = 0.01
 CAMPAIGN_TICKS_MAX = 200  # longer than any election timeout
 STATUS_EVERY_TICKS = 100
+FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
 TIMEOUT_CHECK_EVERY_TICKS = 10
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
@@ -262,6 +263,7 @@ class Member:
         self._change_tokens = 0
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         self._ticks = 0
+        self._flush_at_tick = 0
         self._stall_ticks = 0
         self._is_apply_paused = False
         self._replies = ReplyQueue(self.send, clock.monotonic_s)
@@ -685,7 +687,11 @@ class Member:
 
     def _flush_state(self) -> None:
         """Flush the applied entries, and send any new state hashes to the leader."""
-        self.state.start_flush()
+        if self.state.stored == self.state.applied:
+            self._flush_at_tick = 0
+        elif self._ticks >= self._flush_at_tick:
+            self._flush_at_tick = self._ticks + FLUSH_EVERY_TICKS
+            self.state.start_flush()
         for index, state_hash in self.state.take_hashes():
             if self.core.leader not in {NO_MEMBER, self.own_id}:
                 self.send(self.core.leader, HashReport(index, state_hash))

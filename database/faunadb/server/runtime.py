@@ -182,7 +182,7 @@ class RunningMember:
         last = max(1, core.last.index)
         while self.state.applied < max(last, core.commit):  # noqa: ASYNC110 - only at startup
             await asyncio.sleep(REPLAY_POLL_S)
-        await asyncio.sleep(REPLAY_POLL_S)  # the next tick writes the applied entries to the store
+        await asyncio.sleep(REPLAY_POLL_S)  # a tick writes the applied entries to the store
         try:
             await self.snapshots.read_state(self.collation.run)
             while self.collation.mismatches:

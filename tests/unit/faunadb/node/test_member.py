@@ -8,6 +8,7 @@ import pytest
 from faunadb.errors import InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.leader import PROPOSALS_PENDING_MAX
+from faunadb.node.member import FLUSH_EVERY_TICKS
 from faunadb.node.query.request import NotReadOnly, Outcome
 from faunadb.node.routing.router import Read
 from faunadb.raft.log import READY_ENTRIES_MAX
@@ -478,7 +479,7 @@ def test_forwarded_write_is_applied_once_after_leader_loss(three: Cluster) -> No
 def test_applied_writes_are_flushed_to_store_in_one_transaction(one: Host) -> None:
     """A write is acknowledged before it reaches the store. The next tick flushes all of them."""
     one.data("A.create({n: 0}).n")
-    one.member.tick()
+    one.cluster.tick(FLUSH_EVERY_TICKS + 1)
     before = stored_applied_index(one)
     for n in range(3):
         one.data(f"A.create({{n: {n}}}).n")
@@ -486,6 +487,18 @@ def test_applied_writes_are_flushed_to_store_in_one_transaction(one: Host) -> No
     assert before == stored_applied_index(one)
     one.member.tick()
     assert one.state.applied == stored_applied_index(one) >= before + 3
+
+
+def test_steady_writes_of_several_ticks_share_a_store_transaction(three: Cluster) -> None:
+    (leader,) = three.leaders()
+    follower, stored = three.others(leader)[0], set()
+    for _ in range(10 * FLUSH_EVERY_TICKS):
+        leader.data("A.create({}).id")
+        three.tick()
+        stored.add(stored_applied_index(follower))
+        assert follower.state.applied - stored_applied_index(follower) <= FLUSH_EVERY_TICKS
+
+    assert len(stored) <= 12
 
 
 def test_read_sees_applied_writes_before_next_tick(one: Host) -> None:
