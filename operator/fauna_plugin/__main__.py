@@ -13,6 +13,7 @@ from typing import Any, NoReturn
 import click
 
 from fauna_plugin import lifecycle, manifests, output
+from fauna_plugin.importing import import_
 from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
 from fauna_plugin.listing import backups
 from fauna_plugin.member_client import (
@@ -361,7 +362,7 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
             client.close()
 
 
-for _command in (backups, report, rotate_root_secret, *lifecycle.COMMANDS):
+for _command in (backups, import_, report, rotate_root_secret, *lifecycle.COMMANDS):
     _kubectl_options(_command)
     commands.add_command(_command)
 

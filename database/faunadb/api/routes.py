@@ -26,7 +26,8 @@ from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.exports import PAGE_PATH, START_PATH, ExportResponses, parse_export_request
 from faunadb.api.feeds import feed_query, feed_response, stream_query
-from faunadb.api.headers import Options, read_feed_options, read_options
+from faunadb.api.headers import TIMEOUT_MS_DEFAULT, Options, read_feed_options, read_options
+from faunadb.api.imports import ImportResponses
 from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, PingScope, no_audit
@@ -61,6 +62,7 @@ _METHODS = {
     "/environment/1": ("GET",),
     START_PATH: ("POST",),
     PAGE_PATH: ("POST",),
+    "/import/1": ("POST",),
 }
 _EXPORT_UNSUPPORTED = (
     "This server does not write exports itself. Run `faunadb export DESTINATION`, which writes a "
@@ -132,10 +134,12 @@ class Routes:
         self.streams = streams
         self.queries = QueryStatistics()
         self.exports = ExportResponses(audit)
+        self.imports = ImportResponses()
         self._handlers = {
             "/query/1": self._query, "/feed/1": self._feed, "/stream/1": self._stream,
             "/environment/1": self._environment, "/cluster/1/status": self._status,
             START_PATH: self._export, PAGE_PATH: self._export,
+            "/import/1": self._import,
         }  # fmt: skip
 
     def handle(self, request: Request, respond: Respond) -> None:
@@ -262,6 +266,24 @@ class Routes:
             return
         query = Query(b"", caller=caller, schema=ENVIRONMENT_REQUEST)
         self._database.submit(query, lambda outcome: respond(environment_response(outcome)))
+
+    def _import(self, request: Request, respond: Respond) -> None:
+        try:
+            caller = self._caller(request)
+        except FaunaError as error:
+            respond(error_response(error))
+            return
+        timeout_ms = min(TIMEOUT_MS_DEFAULT, self._timeout_ms_max)
+        query = Query(
+            request.body,
+            caller=caller,
+            timeout_ms=timeout_ms,
+            source=request.source,
+            is_import=True,
+        )
+        request.cancel = self._database.submit(
+            query, lambda outcome: respond(self.imports.response(outcome))
+        )
 
     def _feed(self, request: Request, respond: Respond) -> None:
         try:

@@ -287,6 +287,13 @@ class CloudObjectStore:
                 raise ObjectMissing(f"{self._name}/{key} does not exist") from error
             self._fail(key, error)
 
+    def get_range(self, key: str, start: int, end: int) -> memoryview:
+        """Read the bytes from `start` up to `end` of an object that has them."""
+        try:
+            return memoryview(obstore.get_range(self._client(), key, start=start, end=end))
+        except (BaseError, OSError) as error:
+            self._fail(key, error)
+
     def list(self, prefix: str) -> Iterator[StoredObject]:
         try:
             for page in obstore.list(self._client(), prefix.rstrip("/") or None):

@@ -6,6 +6,7 @@
     backup, restore, ...       manage backups              backup_commands.py, backup.py
     archive                    archive the log             backup_commands.py, archive.py
     export                     export a database           export/
+    import                     load exported data          importer/
     inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
 The exit codes are defined in `server/exit_codes.py`.

@@ -15,6 +15,7 @@ from faunadb.cli.admin import call, endpoint_options, leader_status, print_json
 from faunadb.cli.backup_commands import BACKUP_COMMANDS
 from faunadb.cli.compact import compact
 from faunadb.cli.export.command import export
+from faunadb.cli.importer.command import import_
 from faunadb.errors import Corrupt, Unavailable
 from faunadb.server.exit_codes import (
     IDENTITY_OR_CORRUPTION,
@@ -489,6 +490,7 @@ def confirm_clock(**connection: Any) -> None:
 
 commands.add_command(compact)
 commands.add_command(export)
+commands.add_command(import_)
 
 
 @commands.group()

@@ -28,8 +28,9 @@ from faunadb.errors import Malformed
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 1
-FEATURE_LEVEL = 2  # The highest feature level that this program supports.
+FEATURE_LEVEL = 3  # The highest feature level that this program supports.
 BATCH_FEATURE_LEVEL = 2  # Enables `TransactionBatch`, and batches of forwarded queries.
+IMPORT_FEATURE_LEVEL = 3  # Enables import requests, and versions with an original timestamp.
 _TIME, _DATE, _REF = struct.Struct("<qI"), struct.Struct("<q"), struct.Struct("<Iq")
 _NANOS = 1_000_000_000
 

@@ -29,6 +29,7 @@ class SystemCollection(IntEnum):
     TOKEN = 7
     CREDENTIAL = 8
     SCHEMA_SOURCE = 9  # FSL source files, which queries cannot access.
+    IMPORT_RECEIPT = 10  # The outcomes of imported batches, which queries cannot access.
 
 
 ROOT = 0  # The number of the root database.
@@ -169,8 +170,10 @@ DATABASES = _indexed_system_collection("name", SystemCollection.DATABASE, "Datab
 KEYS = _indexed_system_collection(
     "database", SystemCollection.KEY, "Key", unique=False
 )  # Indexed by the child database that a key is for.
+IMPORT_RECEIPTS = CollectionDefinition(SystemCollection.IMPORT_RECEIPT, "ImportReceipt")
+# The system collections that are written like user collections, outside the schema.
 SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
-    coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS)
+    coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS, IMPORT_RECEIPTS)
 }
 
 # The system collections whose documents a field type can refer to, by type name.
@@ -235,13 +238,23 @@ EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})
 
 
 class Document(msgspec.Struct, frozen=True):
-    """A live document version. `ts` is in microseconds, or None if the current query wrote it."""
+    """A live document version. `ts` is in microseconds, or None if the current query wrote it.
+
+    `original_ts` is set for an imported version, and is the time of the last write in the database
+    that it was exported from. Only `shown_ts` uses it. Snapshots, history and events use `ts`.
+    """
 
     coll: int
     id: int
     ts: int | None
     data: Fields  # The user's fields. The TTL is kept separately.
     ttl: Time | None = None
+    original_ts: int | None = None
+
+    @property
+    def shown_ts(self) -> int | None:
+        """The value of the field `ts` in queries and indexes. None is the transaction's time."""
+        return self.ts if self.original_ts is None else self.original_ts
 
 
 class IndexEntry(msgspec.Struct, frozen=True):

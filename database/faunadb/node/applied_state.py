@@ -25,12 +25,13 @@ from itertools import islice
 
 import msgspec
 
-from faunadb.errors import DeadlineExceeded, InvalidRequest, Unauthorized
+from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import (
     FEATURE_LEVEL,
+    IMPORT_FEATURE_LEVEL,
     Payload,
     QueryResponse,
     RaiseCeiling,
@@ -77,6 +78,9 @@ from faunadb.store.usage import usage_by_path
 
 HASHES_KEPT_MAX = 64
 DATABASES_REPORTED_MAX = 500
+_IMPORT_NOT_ENABLED = (
+    "The cluster does not support imports yet. Retry when all members run the same version."
+)
 # The limits of one store transaction. A larger entry gets a transaction of its own.
 FLUSH_ENTRIES_MAX = 256
 FLUSH_BYTES_MAX = 1024 * 1024
@@ -351,6 +355,10 @@ class AppliedState:
         self._workers.cancel(query)
 
     def is_read_only(self, query: Query) -> bool:
+        if query.is_import:
+            if self.feature_level < IMPORT_FEATURE_LEVEL:
+                raise TooManyPending(_IMPORT_NOT_ENABLED, retry_after_s=1)
+            return False
         database = self.tenant_of(query.caller).database
         schema = None if database is None else self._schemas.cached_latest(database)
         if schema is not None:

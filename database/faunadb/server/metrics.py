@@ -69,6 +69,14 @@ class _Collector:
             "Documents and credentials that this member has sent for exports.",
             http_state.exports.documents_total,
         )
+        records = CounterMetricFamily(
+            "faunadb_import_records",
+            "Records in the import batches that this member answered.",
+            labels=["outcome"],
+        )
+        for outcome, count in http_state.imported_records.items():
+            records.add_metric([outcome], float(count))
+        yield records
         yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
             "requests_in_flight",

@@ -20,7 +20,7 @@ from faunadb.store.dead_ranges import DeadRanges, Range
 from faunadb.store.effects import ReadSet
 from faunadb.store.index_entries import Entry
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import BUFFERED, LIVE, Pair, Version
+from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.saved_view import SavedView
 
@@ -144,7 +144,7 @@ class Buffer:
     def visible(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
         found = self.current(prefix)
-        if found is None or found.raw[0] == LIVE or self._check_visible(found.raw):
+        if found is None or found.raw[0] & NO_TTL or self._check_visible(found.raw):
             return found
         return None
 
@@ -169,7 +169,7 @@ class Buffer:
         run_after, last_dead, dead_count = b"", b"", 0
         for pair in self._merged(span):
             key, raw = pair
-            if raw[0] == LIVE or self._check_visible(raw):
+            if raw[0] & NO_TTL or self._check_visible(raw):
                 if dead_count:
                     self._record_dead_run(span, run_after, last_dead, dead_count)
                     dead_count = 0

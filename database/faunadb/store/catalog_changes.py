@@ -21,6 +21,7 @@ AUDITED: dict[int, str] = {
     SystemCollection.DATABASE: "database",
     SystemCollection.KEY: "key",
     SystemCollection.SCHEMA_SOURCE: "schema_file",
+    SystemCollection.IMPORT_RECEIPT: "import_batch",
 }
 
 

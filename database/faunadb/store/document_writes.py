@@ -48,10 +48,12 @@ class WrittenDocument(msgspec.Struct):
         buffer.write(entries.items())
 
 
-def encode_document(data: Fields, ttl: Time | None) -> bytes:
+def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = None) -> bytes:
     """Encode a document version. Raises `invalid_request` if it is too deep or too large."""
     try:
         raw = mvcc.encode_version(data, ttl)
+        if original_ts is not None:
+            raw = mvcc.with_original_ts(raw, original_ts)
         # Each level takes at least one byte.
         too_deep = len(raw) > DEPTH_MAX and nesting_depth(data) > DEPTH_MAX
     except RecursionError:

@@ -36,7 +36,9 @@ def decode_version(
         data = visible(data)
     elif coll.migrations:
         data = _migrate(coll, data, ts)
-    return Document(number, doc_id, ts, data, None if raw[0] == mvcc.LIVE else mvcc.decode_ttl(raw))
+    if raw[0] == mvcc.LIVE:
+        return Document(number, doc_id, ts, data)
+    return Document(number, doc_id, ts, data, mvcc.decode_ttl(raw), mvcc.decode_original_ts(raw))
 
 
 def as_staged(staged: CollectionDefinition, document: Document) -> Document:

@@ -21,6 +21,7 @@ _WITHOUT_HISTORY = (
     SystemCollection.KEY,
     SystemCollection.TOKEN,
     SystemCollection.CREDENTIAL,
+    SystemCollection.IMPORT_RECEIPT,
 )
 
 

@@ -191,7 +191,7 @@ _META: dict[str | int, Callable[[Document], Value]] = {
     "id": lambda document: document.id,
     "ttl": lambda document: document.ttl,
     "ts": lambda document: (
-        TRANSACTION_TIME if document.ts is None else Time.from_micros(document.ts)
+        TRANSACTION_TIME if (ts := document.shown_ts) is None else Time.from_micros(ts)
     ),
 }
 

@@ -18,7 +18,7 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
 from faunadb.model.values import Value
 from faunadb.store.documents import decode_version
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import LIVE, Pair
+from faunadb.store.keyspace.mvcc import PAYLOAD_OFFSETS, Pair
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
 _ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
@@ -66,7 +66,7 @@ class DocumentRows:
             key, raw = row
             if not migrated_before_us or migrated_before_us <= keys.key_ts(key) < keys.TS_MAX:
                 try:
-                    return decode(raw[1:] if raw[0] == LIVE else raw[mvcc.TTL_END :])
+                    return decode(raw[PAYLOAD_OFFSETS.get(raw[0], 0) :])
                 except Malformed:
                     pass  # Decoding the whole document resolves a placeholder or reports the error.
             data = self.document(row).data

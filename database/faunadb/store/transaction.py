@@ -379,6 +379,23 @@ class QueryView:
         )
         state.replace(self._buffer, prefix, Entry(raw, None), entries)
 
+    def put_imported(
+        self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
+    ) -> None:
+        """Write a document like `put`, with its `original_ts`."""
+        raw = encode_document(document.data, document.ttl, document.original_ts)
+        prefix = keys.document_prefix(self.schema.scope, coll.id, document.id)
+        state = self._begin_write(coll, prefix)
+        state.deleted = False
+        entries = self._entries(coll, document, state.base_entries if enforce_unique else None)
+        state.replace(self._buffer, prefix, Entry(raw, None), entries)
+
+    def discard_write(self, coll: int, doc_id: int) -> None:
+        """Undo this query's writes of a document, if there are any."""
+        state = self._written.pop(keys.document_prefix(self.schema.scope, coll, doc_id), None)
+        if state is not None:
+            self._buffer.discard_writes(state.own)
+
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
         """Delete an existing document and its index entries."""
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)

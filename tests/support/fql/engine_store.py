@@ -66,6 +66,9 @@ class EngineStore:
             Query(b"", caller=caller_of(who), schema=request), commit=request.writes
         )
 
+    def import_request(self, body: bytes, who: str = "admin") -> dict[str, Any]:
+        return self._execute(Query(body, caller=caller_of(who), is_import=True), commit=True)
+
     def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
         """Return a page of events, or the message of an invalid request under "invalid"."""
         self.now_us += SECOND_US

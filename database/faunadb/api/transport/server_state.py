@@ -29,6 +29,7 @@ class ServerState:
         self.limits, self.now_s = limits, now_s
         self._routes, self.gate, self.failures = routes, routes.gate, routes.failures
         self.exports = routes.exports
+        self.imported_records = routes.imports.totals
         self.input = InputBudgets(
             limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
         )

@@ -1,8 +1,8 @@
 """Password hashing.
 
 A stored hash is a string in the PHC format, `$scheme$parameters$salt$hash`, so the scheme and its
-cost can change without a migration. A login replaces every hash that `is_current` rejects. To
-accept the hashes of another scheme, such as bcrypt's `$2a$`, add it to `_VERIFIERS`.
+cost can change without a migration. A login replaces every hash that `is_current` rejects, such
+as the bcrypt hash of an imported credential.
 
 The cost is the minimum that OWASP recommends for Argon2id. It fits in the smallest query worker,
 which has 96 MiB.
@@ -10,8 +10,10 @@ which has 96 MiB.
 
 import hashlib
 import hmac
+import re
 from collections.abc import Callable
 
+import bcrypt
 from cryptography.exceptions import InvalidKey
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
@@ -21,6 +23,10 @@ SALT_BYTES = 16
 WRONG_PASSWORDS_MAX = 5  # in one request, because throttling applies to requests
 _MEMORY_KIB, _ITERATIONS, _LANES = 19 * 1024, 2, 1
 _CURRENT_PREFIX = f"$argon2id$v=19$m={_MEMORY_KIB},t={_ITERATIONS},p={_LANES}$"
+BCRYPT_COST_MAX = 14  # about a second for each check; Fauna used 5
+_BCRYPT_PASSWORD_BYTES_MAX = 72  # The algorithm ignores the rest.
+_BCRYPT_HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{21}[.Oeu][./A-Za-z0-9]{31}")
+_CURRENT_HASH = re.compile(re.escape(_CURRENT_PREFIX) + r"[+/A-Za-z0-9]{22}\$[+/A-Za-z0-9]{43}")
 
 
 def password_hash(password: str, salt: bytes) -> str:
@@ -47,6 +53,22 @@ def is_current(stored: object) -> bool:
     return isinstance(stored, str) and stored.startswith(_CURRENT_PREFIX)
 
 
+def unusable_hash_reason(stored: object) -> str:
+    """Return why a hash from another database must not be stored, or "" if it may.
+
+    The parameters in a hash determine the time and memory that each check takes.
+    """
+    if isinstance(stored, bytes) and len(stored) == SALT_BYTES + 32:
+        return ""
+    if isinstance(stored, str) and (found := _BCRYPT_HASH.fullmatch(stored)):
+        if 4 <= int(found[1]) <= BCRYPT_COST_MAX:
+            return ""
+        return f"has the bcrypt cost {int(found[1])}, which is not from 4 to {BCRYPT_COST_MAX}"
+    if isinstance(stored, str) and _CURRENT_HASH.fullmatch(stored):
+        return ""
+    return "is neither a bcrypt hash nor an Argon2id hash with the parameters of this database"
+
+
 def _encoded(password: str) -> bytes:
     return replace_surrogates(password).encode()
 
@@ -59,6 +81,12 @@ def _matches_argon2id(password: bytes, stored: str) -> bool:
     return True
 
 
+def _matches_bcrypt(password: bytes, stored: str) -> bool:
+    if unusable_hash_reason(stored):
+        return False
+    return bcrypt.checkpw(password[:_BCRYPT_PASSWORD_BYTES_MAX], stored.encode())
+
+
 def _matches_scrypt(password: bytes, stored: bytes) -> bool:
     """Check the format that preceded PHC strings: the salt, followed by an scrypt hash."""
     salt, expected = stored[:SALT_BYTES], stored[SALT_BYTES:]
@@ -66,4 +94,7 @@ def _matches_scrypt(password: bytes, stored: bytes) -> bool:
     return hmac.compare_digest(found, expected)
 
 
-_VERIFIERS: dict[str, Callable[[bytes, str], bool]] = {"argon2id": _matches_argon2id}
+_VERIFIERS: dict[str, Callable[[bytes, str], bool]] = {
+    "argon2id": _matches_argon2id,
+    **dict.fromkeys(("2a", "2b", "2y"), _matches_bcrypt),
+}

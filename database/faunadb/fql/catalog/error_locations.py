@@ -48,7 +48,7 @@ def check_schema(rt: Runtime) -> None:
         if rt.caller.role != "admin":
             files = without_access_rules(files)
         lines = [
-            f"    {line}" for line in _render_errors(errors, parse_files(files), files).split("\n")
+            f"    {line}" for line in render_errors(errors, parse_files(files), files).split("\n")
         ]
         text = "\n".join(["Invalid database schema update.", *lines])
         raise QueryError("invalid_schema", text)
@@ -59,12 +59,13 @@ def check_files(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> 
     run_deferred_checks(rt)
     errors = find_schema_errors(rt)
     if errors:
-        raise InvalidSchemaFiles(_render_errors(errors, parsed, files))
+        raise InvalidSchemaFiles(render_errors(errors, parsed, files))
 
 
-def _render_errors(
+def render_errors(
     errors: Sequence[SchemaError], parsed: ParsedSchema, files: Mapping[str, str]
 ) -> str:
+    """Return the errors as text, each with an excerpt of its file."""
     rendered = []
     for error in errors:
         location = parsed.locations.get(error.definition)

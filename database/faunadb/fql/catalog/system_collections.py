@@ -117,7 +117,8 @@ DEFINITION_TYPES = {
         ttl: Time | Null, secret: String | Null, data: { *: Any } | Null }""",
     SystemCollection.TOKEN: """{ document: Doc, ttl: Time | Null, secret: String | Null,
         data: { *: Any } | Null }""",
-    SystemCollection.CREDENTIAL: "{ document: Doc, password: String | Null }",
+    SystemCollection.CREDENTIAL: """{ document: Doc, password: String | Null,
+        data: { *: Any } | Null }""",
 }
 DEFINITION_TYPES = {kind: " ".join(text.split()) for kind, text in DEFINITION_TYPES.items()}
 _CHECKS: dict[int, Callable[[Runtime, Fields, Document | None], list[ConstraintFailure]]] = {
@@ -213,8 +214,8 @@ def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
 
 def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
     """Return the steps that migrate a collection's documents to its new definition."""
-    if old.coll != SystemCollection.COLLECTION:
-        return ()
+    if old.coll != SystemCollection.COLLECTION or rt.is_importing:
+        return ()  # An import only creates collections, whose documents need no migration.
     return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
 
 

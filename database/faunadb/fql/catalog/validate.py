@@ -21,7 +21,7 @@ from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.documents import find_definition
 from faunadb.fql.runtime.errors import ConstraintFailure, unique_failure
 from faunadb.fql.runtime.names import identifier_failure as identifier
-from faunadb.fql.runtime.names import names_failures, role_failure
+from faunadb.fql.runtime.names import is_accepted_as_is, names_failures, role_failure
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
@@ -139,7 +139,9 @@ def check_unique_name(rt: Runtime, coll: int, data: Fields, old: Document | None
 
 
 def check_role(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
-    failures = [*non_null(role_failure(data["name"]))]
+    name = data["name"]
+    is_accepted = is_accepted_as_is(rt, name, old) and name not in BUILT_IN_ROLES
+    failures = [] if is_accepted else [*non_null(role_failure(name))]
     failures += _role_limit_failures(rt, data, old)
     for path, item in _items_with_paths(data.get("privileges"), ("privileges",)):
         failures += _privilege_failures(item.get("actions", {}), (*path, "actions"))
@@ -200,7 +202,8 @@ def _privilege_failures(
 def check_access_provider(
     rt: Runtime, data: Fields, old: Document | None
 ) -> list[ConstraintFailure]:
-    failures = [*non_null(identifier(data["name"], ("name",)))]
+    is_accepted = is_accepted_as_is(rt, data["name"], old)
+    failures = [] if is_accepted else [*non_null(identifier(data["name"], ("name",)))]
     failures += _provider_role_failures(data.get("roles"))
     if not data["jwks_uri"].lower().startswith("https://"):
         failures.append(((("jwks_uri",),), f"`{data['jwks_uri']}` must be a valid https URI."))

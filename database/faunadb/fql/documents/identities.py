@@ -26,11 +26,11 @@ def identity_exists(rt: Runtime, identity: Value) -> bool:
     return rt.view.get(identity.coll, identity.id) is not None
 
 
-def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool) -> None:
+def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: bool = False) -> None:
     """Delete the tokens and the credential of a document, regardless of the caller's privileges.
 
     `is_new` means that the document is being created. It keeps the secrets that this query has
-    already created for it.
+    already created for it. `is_imported` also keeps a credential that was imported before it.
     """
     view = rt.view
     if rt.has_secrets is None:
@@ -46,4 +46,6 @@ def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool) -> None:
             if not is_new or entry.ts is not None:
                 found.append(entry.id)
         for secret_id in found:
-            view.catalog.delete_definition(secrets.id, secret_id)
+            secret = view.get(secrets.id, secret_id) if is_imported else None
+            if secret is None or secret.original_ts is None:
+                view.catalog.delete_definition(secrets.id, secret_id)

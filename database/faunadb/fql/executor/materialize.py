@@ -110,7 +110,7 @@ def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     if doc.name is not None:
         name = str(document.data.get("name", doc.name))
     return DocumentResult(
-        coll, None if name is not None else doc.id, name, document.ts, document.ttl, fields
+        coll, None if name is not None else doc.id, name, document.shown_ts, document.ttl, fields
     )
 
 

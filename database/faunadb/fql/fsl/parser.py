@@ -37,6 +37,7 @@ from faunadb.fql.fsl.nodes import (
     Setting,
     Unique,
 )
+from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.syntax.diagnostics import Hint
 from faunadb.fql.syntax.nodes import (
     Block,
@@ -75,7 +76,6 @@ _SETTINGS = {
 _MIGRATIONS = frozenset(
     ("add", "drop", "backfill", "move", "split", "move_conflicts", "move_wildcard", "add_wildcard")
 )
-_QUOTED_NAME = re.compile(r"[a-zA-Z0-9;@+$\-_.!~%]+")
 _IDENTIFIER = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 
 
@@ -191,7 +191,7 @@ class SchemaParser(Parser):
         if self.kinds[pos] != "string":
             return Name(self.identifier(), self.span(pos))
         text = str(self.values[pos])
-        if not _QUOTED_NAME.fullmatch(text):
+        if not is_legacy_name(text):
             self.fail("identifier")
         self.pos = pos + 1
         return Name(text, self.span(pos))
@@ -214,7 +214,7 @@ class SchemaParser(Parser):
     def _forbid_name(self) -> None:
         """Report and skip a name after a keyword that takes none."""
         pos = self.pos
-        quoted = self.kinds[pos] == "string" and _QUOTED_NAME.fullmatch(str(self.values[pos]))
+        quoted = self.kinds[pos] == "string" and is_legacy_name(str(self.values[pos]))
         if pos not in self.newlines and (self.kinds[pos] == "identifier" or quoted):
             self.report("Name is not allowed here", self.span(pos))
             self.pos += 1

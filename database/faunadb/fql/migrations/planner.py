@@ -40,14 +40,15 @@ def plan_migration(
 
     Raises `MigrationError`, or `invalid_schema` if a backfill or default value has the wrong type.
     """
+    parts = "fields", "wildcard", "migrations"
+    if before is not None and all(after.get(part) == before.get(part) for part in parts):
+        return ()
     statements = parse_statements(after)
     resolve_collection = collection_resolver(rt)
     submitted = declare_document(resolve_collection, after)
     if before is None or not has_documents:
         if problems := check_statements(trace(statements, submitted)):
             raise MigrationError(after, problems)
-        return ()
-    if all(after.get(part) == before.get(part) for part in ("fields", "wildcard", "migrations")):
         return ()
     lineage = trace(unapplied(statements, parse_statements(before)), submitted)
     problems = check_statements(lineage) or check_live_schema(

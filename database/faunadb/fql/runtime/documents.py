@@ -266,7 +266,8 @@ def read_existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
 
 def document_ts(document: Document) -> Time | TransactionTime:
     """Return the value of `ts`, which is `TransactionTime` for a version written by this query."""
-    return TRANSACTION_TIME if document.ts is None else Time.from_micros(document.ts)
+    ts = document.shown_ts
+    return TRANSACTION_TIME if ts is None else Time.from_micros(ts)
 
 
 def resolve_txn_time(document: Document, value: Any) -> Any:

@@ -19,6 +19,7 @@ from faunadb.fql.syntax.lexer import KEYWORDS
 from faunadb.model.schema import SystemCollection
 
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
+_LEGACY_NAME = re.compile(r"[a-zA-Z0-9;@+$\-_.!~%]+")
 _RESERVED_NAMES = frozenset(
     ("Any", "Never", "struct", "interface", "type", "function", "collection", "FQL", "_",
      "Credentials")
@@ -30,6 +31,18 @@ _BUILT_IN_ROLES = frozenset({"admin", "server"})
 def is_identifier(name: str) -> bool:
     """Return whether `name` can be written in FQL without quotes."""
     return _IDENTIFIER.fullmatch(name) is not None and name not in KEYWORDS
+
+
+def is_legacy_name(name: str) -> bool:
+    """Return whether FQL v4 allowed `name` for a collection, role or access provider."""
+    return _LEGACY_NAME.fullmatch(name) is not None
+
+
+def is_accepted_as_is(rt: Runtime, name: str, old: Document | None) -> bool:
+    """Return whether `name` need not be an identifier, because it is imported or unchanged."""
+    return (old is not None and old.data["name"] == name) or (
+        rt.is_importing and is_legacy_name(name)
+    )
 
 
 @cache
@@ -71,7 +84,11 @@ def names_failures(
         name = data.get(field)
         if name is None or (old is not None and old.data.get(field) == name):
             continue
-        failure = global_failure(rt, name, field, None if old is None else old.id)
+        is_legacy = rt.is_importing and (kind, field) == ("Collection", "name")
+        # Privileges name collections, so none may ever have the name of a system collection.
+        is_legacy = is_legacy and is_legacy_name(name) and name not in SYSTEM_BY_NAME
+        check = duplicate_name_failure if is_legacy else global_failure
+        failure = check(rt, name, field, None if old is None else old.id)
         if failure is not None:
             yield failure
     if data.get("alias") == data["name"] and data.get("alias") is not None:

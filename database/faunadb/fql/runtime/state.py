@@ -452,6 +452,7 @@ class Runtime:
     # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
     past_snapshot: ReadTime | None = None
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
+    is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.
     # The cache of `documents.field_types`, by collection ID.
     field_types: dict[int, tuple[CollectionDefinition, dict[str, Any]]] = field(

@@ -41,6 +41,14 @@ def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> No
     Fauna reports a rejected definition without a location. `locate_errors` adds the file and line.
     """
     desired = parse_files(files)
+    write_definitions(rt, desired, files, locate_errors=locate_errors)
+    check_files(rt, desired, files)
+
+
+def write_definitions(
+    rt: Runtime, desired: ParsedSchema, files: Files, *, locate_errors: bool
+) -> list[Change]:
+    """Write and return the changes, without checking the references between definitions."""
     changes = list(diff_definitions(live_definitions(rt), desired.definitions))
     if rt.caller.role != "admin":  # Its files omit the definitions that it cannot read.
         changes = [
@@ -51,7 +59,7 @@ def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> No
     _apply(
         rt, changes, desired, files, partial(_located, desired) if locate_errors else nullcontext
     )
-    check_files(rt, desired, files)
+    return changes
 
 
 @contextmanager
@@ -98,7 +106,8 @@ def _apply(
         for change in _in_write_order(changes):
             with writing(change):
                 _write(rt, change)
-                run_deferred_checks(rt)
+                if not rt.is_importing:  # A role that was written in FQL v4 is not in the files.
+                    run_deferred_checks(rt)
     except MigrationError as error:
         key = (SystemCollection.COLLECTION, error.name)
         item, location = desired.items[key], desired.locations[key]

@@ -109,7 +109,7 @@ def decode_tagged(json: Any, depth: int = 0) -> RequestValue:
             if key[:1] == "@":
                 if len(json) > 1:
                     raise InvalidValue("too many keys in tagged value")
-                content, scalar = json[key], _SCALARS.get(key)
+                content, scalar = json[key], SCALAR_DECODERS.get(key)
                 if scalar is None:
                     return _decode_container_tag(key, content, depth)
                 if type(content) is not str:
@@ -209,7 +209,7 @@ def _decode_bytes(text: str) -> bytes:
         raise InvalidValue("invalid bytes") from None
 
 
-_SCALARS: dict[str, Callable[[str], RequestValue]] = {
+SCALAR_DECODERS: dict[str, Callable[[str], RequestValue]] = {
     "@int": _decode_int,
     "@long": _decode_long,
     "@double": _decode_double,

@@ -21,6 +21,7 @@ from faunadb.fql.auth.database_scope import select_database, with_inherited_sett
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
 from faunadb.fql.executor.computed_index import index_field_evaluator
+from faunadb.fql.importing.endpoint import handle_import
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
@@ -312,6 +313,10 @@ class QueryEngine:
             return export_response(query, view, context, budget), view
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
+        if query.is_import:
+            compiler = compiler_of(view.schema)
+            status, data = handle_import(query.body, view, context, compiler, budget.steps_max)
+            return QueryResponse(status, data, "", 0, view.schema.version), view
         prepared = self.programs.prepare(
             query,
             view.schema,

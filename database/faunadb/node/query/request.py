@@ -65,6 +65,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     source: str = ""  # the client's IP address, for the audit log
     max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
     export: ExportRequest | None = None  # set for an export request, whose `body` is empty
+    is_import: bool = False  # `body` is that of a request to `/import/1`
 
 
 class NotReadOnly(Exception):

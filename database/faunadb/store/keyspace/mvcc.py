@@ -6,6 +6,8 @@ has expired. A version is a tag byte followed by MessagePack (`codec.encode_valu
     00                      deleted
     01 payload              live
     02 ttl payload          live until ttl: i64 seconds, u32 nanoseconds
+    03 original payload     like 01, for an imported document: its original ts, i64 microseconds
+    04 ttl original payload like 02, for an imported document
 
 The payload is the fields of a document or the covered values of an index entry. A `TransactionTime`
 in it is decoded as the timestamp of the version.
@@ -27,10 +29,18 @@ from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
 LIVE, _LIVE_UNTIL = 1, 2
-_LIVE_TAGS = (LIVE, _LIVE_UNTIL)
+_IMPORTED, _IMPORTED_UNTIL = 3, 4
+NO_TTL = 1  # The bit that is set in the tag of a live version without a TTL.
+_TTL_TAGS = (_LIVE_UNTIL, _IMPORTED_UNTIL)
+_ORIGINAL_TS = struct.Struct("<q")
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
-TTL_END = 1 + _TTL.size
+PAYLOAD_OFFSETS = {
+    LIVE: 1,
+    _LIVE_UNTIL: 1 + _TTL.size,
+    _IMPORTED: 1 + _ORIGINAL_TS.size,
+    _IMPORTED_UNTIL: 1 + _TTL.size + _ORIGINAL_TS.size,
+}
 _SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
 PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
 BUFFERED = suffix(TS_MAX)  # The key suffix of a query's own write, which has no timestamp yet.
@@ -73,7 +83,7 @@ def as_version(pair: Pair) -> Version:
 
 def expiry_us(raw: bytes) -> int | None:
     """Return the first microsecond at which a version has expired, or None if it has no TTL."""
-    if not raw or raw[0] != _LIVE_UNTIL:
+    if not raw or raw[0] not in _TTL_TAGS:
         return None
     try:
         seconds, nanos = _TTL.unpack_from(raw, 1)
@@ -84,7 +94,7 @@ def expiry_us(raw: bytes) -> int | None:
 
 def decode_ttl(raw: bytes) -> Time | None:
     """Return the expiry time of a version, or None. Raises `Malformed` if it is truncated."""
-    if not raw or raw[0] != _LIVE_UNTIL:
+    if not raw or raw[0] not in _TTL_TAGS:
         return None
     try:
         seconds, nanos = _TTL.unpack_from(raw, 1)
@@ -106,17 +116,30 @@ def encode_version(payload: Value, ttl: Time | None) -> bytes:
     return b"\x02" + _TTL.pack(*divmod(ttl.nanos, _NANOS)) + encode_value(payload)
 
 
+def with_original_ts(raw: bytes, original_ts: int) -> bytes:
+    """Mark a result of `encode_version` as imported, with a time in microseconds."""
+    offset, tag = PAYLOAD_OFFSETS[raw[0]], _IMPORTED if raw[0] == LIVE else _IMPORTED_UNTIL
+    return bytes((tag,)) + raw[1:offset] + _ORIGINAL_TS.pack(original_ts) + raw[offset:]
+
+
+def decode_original_ts(raw: bytes) -> int | None:
+    """Return the original time of a version whose payload is valid, or None unless imported."""
+    if raw[0] < _IMPORTED:
+        return None
+    return int(_ORIGINAL_TS.unpack_from(raw, PAYLOAD_OFFSETS[raw[0]] - _ORIGINAL_TS.size)[0])
+
+
 def decode_payload(raw: bytes, ts: int | None) -> Value:
     """Decode a live version, replacing `TransactionTime` with `ts` unless that is None.
 
     Raises `Malformed` if the version is corrupt, and `stack_overflow` if decoding exhausts the
     stack.
     """
-    tag = raw[0] if raw else None
-    if tag not in _LIVE_TAGS:
+    offset = PAYLOAD_OFFSETS.get(raw[0]) if raw else None
+    if offset is None:
         raise Malformed("not a live version")
     try:
-        value = decode_value(raw[1:] if tag == LIVE else raw[TTL_END:])
+        value = decode_value(raw[offset:])
     except Malformed as error:
         # The query has used up the stack. The data itself is valid.
         if isinstance(error.__cause__, RecursionError):

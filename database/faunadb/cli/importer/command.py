@@ -1,0 +1,111 @@
+"""The options and help text of `faunadb import`, which `kubectl fauna import` shares.
+
+Note: `faunadb serve` imports this module, so the implementation is imported only when it runs.
+"""
+
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+
+from faunadb.cli.connection import Connection, connection_options
+
+_OPTIONS = (
+    click.argument("source"),
+    click.option(
+        "--collection",
+        default="",
+        metavar="NAME",
+        help="Load plain CSV, JSON or JSON Lines files into this collection, which is created if "
+        "it does not exist. Defaults and constraints apply to their rows.",
+    ),
+    click.option(
+        "--schema",
+        default="",
+        metavar="FOLDER|URL",
+        help="Location of the .fsl files. Default: those in SOURCE.",
+    ),
+    click.option("--no-schema", is_flag=True, help="Ignore the .fsl files in SOURCE."),
+    click.option(
+        "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."
+    ),
+    click.option(
+        "--rejects",
+        type=click.Path(dir_okay=False, path_type=Path),
+        default="import-rejects.jsonl",
+        show_default=True,
+        help="File for the records that cannot be imported. It is written only if there are any.",
+    ),
+    click.option(
+        "--import-id",
+        default="",
+        metavar="NAME",
+        help="Name under which the database remembers the progress for 30 days. Pass a new one to "
+        "load the same files again instead of resuming.",
+    ),
+    click.option(
+        "--concurrency",
+        type=click.IntRange(1, 32),
+        default=4,
+        show_default=True,
+        help="Number of batches in flight. Use 1 to leave more capacity to other clients.",
+    ),
+    click.option(
+        "--retry-for",
+        "retry_s",
+        type=click.IntRange(min=0),
+        default=300,
+        show_default=True,
+        metavar="SECONDS",
+        help="Time for which a request is retried while the cluster is unavailable.",
+    ),
+    click.option(
+        "--credentials-dir",
+        type=click.Path(exists=True, file_okay=False, path_type=Path),
+        help="Directory with the object store's credential files, as for `faunadb backup`. "
+        "Without it, the credentials of the environment are used.",
+    ),
+    click.option(
+        "--store-ca-file",
+        type=click.Path(exists=True, dir_okay=False, path_type=Path),
+        help="PEM file with additional CA certificates for the object store's endpoint.",
+    ),
+)
+
+
+def import_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add SOURCE and the options that `run` takes to a command."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def run(
+    connection: Connection,
+    options: dict[str, Any],
+    reconnect: Callable[[], Connection] | None = None,
+) -> NoReturn:
+    """Import and exit. `reconnect` replaces a failed connection, or raises `ImportFailed`."""
+    from faunadb.cli.importer.run import Options, run_import  # noqa: PLC0415 - see the note above
+
+    if options["schema"] and options["no_schema"]:
+        raise click.UsageError("--schema and --no-schema are mutually exclusive")
+    sys.exit(run_import(connection, Options(**options), reconnect))
+
+
+@click.command("import")
+@import_options
+@connection_options
+def import_(connection: Connection, **options: Any) -> None:
+    """Load a Fauna export, or plain CSV or JSON Lines files, into a database.
+
+    SOURCE is a folder, a file, or an object store URL such as s3://BUCKET/PREFIX?region=REGION.
+    The format is detected. An admin secret is required. If the import is interrupted, run the same
+    command again to resume it.
+
+    The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
+    1 if the import did not finish.
+    """
+    run(connection, options)

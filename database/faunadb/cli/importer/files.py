@@ -1,0 +1,135 @@
+"""Streaming access to the files of an import, in a folder or an object store."""
+
+import gzip
+import io
+import os
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO, cast
+
+from faunadb.backup.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
+from faunadb.cli.importer.errors import ImportFailed
+
+DAMAGE = (EOFError, gzip.BadGzipFile, zlib.error)  # what reading corrupt content raises
+LOCAL_READ_BYTES = 64 * 1024
+STORE_READ_BYTES = 4 * 1024 * 1024
+_GZIP_MAGIC, _BYTE_ORDER_MARK = b"\x1f\x8b", b"\xef\xbb\xbf"
+_SKIPPED_FOLDERS = frozenset({"node_modules", "__MACOSX"})
+
+
+@dataclass(frozen=True)
+class SourceFile:
+    """One file. `name` is its path below the source, and `read` returns a range of its bytes."""
+
+    name: str
+    size_bytes: int
+    read: Callable[[int, int], bytes | memoryview]
+    read_bytes: int = LOCAL_READ_BYTES
+
+    @property
+    def suffix(self) -> str:
+        """The extension without a dot and without `.gz`, in lower case."""
+        return self.name.lower().removesuffix(".gz").rpartition(".")[2]
+
+    @property
+    def base_name(self) -> str:
+        return self.name.rpartition("/")[2]
+
+    @contextmanager
+    def open(self) -> Iterator[tuple[BinaryIO, Callable[[], int]]]:
+        """Yield the uncompressed content, and a function that returns the stored bytes read."""
+        with ExitStack() as stack:
+            stored = stack.enter_context(io.BufferedReader(_Ranges(self), self.read_bytes))
+            content: io.BufferedReader[Any] | gzip.GzipFile = stored
+            if stored.peek(2).startswith(_GZIP_MAGIC):
+                content = stack.enter_context(gzip.GzipFile(fileobj=stored))
+            with suppress(*DAMAGE):  # The caller's first read fails too, and reports it.
+                if content.peek(3).startswith(_BYTE_ORDER_MARK):
+                    content.read(3)
+            yield cast("BinaryIO", content), stored.tell
+
+
+class _Ranges(io.RawIOBase):
+    def __init__(self, file: SourceFile) -> None:
+        self._file, self._offset = file, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def tell(self) -> int:
+        return self._offset
+
+    def readinto(self, buffer: Any) -> int:
+        end = min(self._offset + len(buffer), self._file.size_bytes)
+        if end <= self._offset:
+            return 0
+        try:
+            data = self._file.read(self._offset, end)
+        except OSError as error:
+            raise ImportFailed(f"cannot read {self._file.name}: {error}") from None
+        if not data:
+            raise ImportFailed(f"{self._file.name} became shorter during the import")
+        buffer[: len(data)] = data
+        self._offset += len(data)
+        return len(data)
+
+
+def list_files(source: str, credentials_dir: Path | None, ca_file: Path | None) -> list[SourceFile]:
+    """Return the files of a folder or a store URL by name, or the one file that `source` names.
+
+    Hidden files are left out. Raises `ImportFailed`.
+    """
+    try:
+        url = parse_store_url(source) if "://" in source else None
+        if url is None or url.kind == "file":
+            files = list(_local_files(Path(source if url is None else url.path)))
+        else:
+            files = list(_stored_files(CloudObjectStore(url, credentials_dir, ca_file), ""))
+            if not files and url.path:
+                folder, _, name = url.path.rpartition("/")
+                parent = replace(url, path=folder)
+                files = list(
+                    _stored_files(CloudObjectStore(parent, credentials_dir, ca_file), name)
+                )
+    except (InvalidStoreConfig, OSError) as error:
+        raise ImportFailed(f"cannot list the source: {error}") from None
+    return sorted(files, key=lambda file: file.name)
+
+
+def _stored_files(store: CloudObjectStore, only: str) -> Iterator[SourceFile]:
+    for key, size_bytes in store.list(""):
+        if key == only if only else not any(map(_is_skipped, key.split("/"))):
+            yield SourceFile(key, size_bytes, partial(store.get_range, key), STORE_READ_BYTES)
+
+
+def _local_files(root: Path) -> Iterator[SourceFile]:
+    if root.is_file():
+        yield _local_file(root, root.name)
+        return
+    for folder, folders, names in os.walk(root, onerror=_raise, followlinks=True):
+        is_in_data = Path(folder).name == "collections"  # A legacy name can begin with a dot.
+        folders[:] = [name for name in folders if is_in_data or not _is_skipped(name)]
+        for name in names:
+            path = Path(folder, name)
+            if (not _is_skipped(name) or name.startswith(path.parent.name)) and path.is_file():
+                yield _local_file(path, path.relative_to(root).as_posix())
+
+
+def _is_skipped(name: str) -> bool:
+    return name.startswith(".") or name in _SKIPPED_FOLDERS
+
+
+def _raise(error: OSError) -> None:
+    raise error
+
+
+def _local_file(path: Path, name: str) -> SourceFile:
+    def read(start: int, end: int) -> bytes:
+        with path.open("rb", buffering=0) as file:
+            return os.pread(file.fileno(), end - start, start)
+
+    return SourceFile(name, path.stat().st_size, read)

@@ -1,0 +1,207 @@
+"""The progress display, the rejects file and the summary of an import."""
+
+import json
+import os
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import TextIO
+
+import click
+
+from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.source import DataFile
+from faunadb.cli.importer.splitting import Line
+from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
+
+REJECTS_SHOWN_MAX = 20
+SUBJECTS_MAX = 1000  # Further notes are merged by collection and kind.
+LOG_INTERVAL_S = 5.0  # between progress lines, if standard error is not a terminal
+_NOTES = {
+    NoteKind.COLLECTION_CREATED: "The collection {subject} has no schema and starts without one.",
+    NoteKind.DEFINITION_KEPT: "The {subject} exists with another definition, which is kept.",
+    NoteKind.LEGACY_NAME: "The {subject} keeps its legacy name, which FQL must pass as a string.",
+    NoteKind.STALE_MIGRATIONS: "The {subject} has a stale migrations block, which is not applied.",
+    NoteKind.SCHEMA_PROBLEM: "Accepted, but to be fixed in the {subject}",
+    NoteKind.EXPIRED: "{count} expired (ttl has passed), not imported",
+    NoteKind.DUPLICATE: "{count} duplicate in the unique constraint {subject}, imported",
+    NoteKind.WRONG_TYPE: "{count} with a field {subject} that contradicts the schema, imported",
+    NoteKind.DELETED_COLLECTION: "{count} in {subject} referring to a deleted collection, kept as "
+    "a dangling reference",
+    NoteKind.MISSING_DEFINITION: "{count} in {subject} referring to a schema item other than an "
+    "existing collection or function, kept as an object with its name",
+    NoteKind.COMPUTED_DROPPED: "{count} of the computed field {subject}, not stored",
+    NoteKind.GUESSED_REFERENCE: "{count} in {subject} guessed to be a reference",
+    NoteKind.GUESSED_TYPE: "{count} with a guessed type: {subject}",
+    NoteKind.KEPT_STRING: "{count} in {subject} like a time or date, guessed to be a string "
+    "because the schema declares no type",
+    NoteKind.KEPT_OBJECT: "{count} in {subject} like a reference to an unknown collection, "
+    "guessed to be an object",
+    NoteKind.INEXACT_NUMBER: "{count} in {subject} above 2^53, which JavaScript may have rounded",
+    NoteKind.NOT_METADATA: "{count} with a value that cannot be the document's {subject}, stored "
+    "as data.{subject}",
+}
+
+
+@dataclass
+class Counts:
+    """The outcomes of the records of one collection, as in `BatchResult`."""
+
+    read: int = 0
+    imported: int = 0
+    repeated: int = 0
+    existing: int = 0
+    expired: int = 0
+    rejected: int = 0
+    expiring: int = 0
+    first_expiry_us: int = 2**63
+    stored: int | None = None  # the number of documents after the import
+
+
+@dataclass
+class _Occurrences:
+    count: int = 0
+    places: list[str] = field(default_factory=list)
+
+
+class Report:
+    """Collects the results of an import. `resources` closes the rejects file and the display."""
+
+    def __init__(self, rejects_path: Path, resources: ExitStack, *, is_dry_run: bool) -> None:
+        self._rejects_path, self._resources, self._is_dry_run = rejects_path, resources, is_dry_run
+        self._rejects: TextIO | None = None
+        self._notes = defaultdict[tuple[str, NoteKind, str], _Occurrences](_Occurrences)
+        self._began_s = time.monotonic()
+        self.counts = defaultdict[str, Counts](Counts)
+        self.definitions_count = 0
+        self.ignored: Sequence[str] = ()
+        self.problems: list[str] = []
+
+    @property
+    def rejected_count(self) -> int:
+        return sum(counts.rejected for counts in self.counts.values())
+
+    def rate_text(self) -> str:
+        count = sum(counts.read for counts in self.counts.values())
+        rate = count / max(time.monotonic() - self._began_s, 1e-3)
+        return f"{count:,} records, {rate:,.0f}/s"
+
+    def add_schema_notes(self, notes: Sequence[Note]) -> None:
+        for note in notes:
+            self._notes["", note.kind, note.subject].count += note.count
+
+    def add(self, data: DataFile, lines: Sequence[Line], result: BatchResult) -> None:
+        """Record the result for `lines`, the records that a batch consumed."""
+        counts = self.counts[data.collection]
+        counts.read += len(lines) - len(result.rejects)
+        counts.imported += result.imported
+        counts.repeated += result.repeated
+        counts.existing += result.existing
+        counts.expired += result.expired
+        counts.expiring += result.expiring
+        counts.first_expiry_us = min(counts.first_expiry_us, result.first_expiry_us or 2**63)
+        for position, reason in sorted(result.rejects.items()):
+            self.reject(data, lines[position], reason)
+        for note in result.notes:
+            key = data.collection, note.kind, note.subject
+            if key not in self._notes and len(self._notes) >= SUBJECTS_MAX:
+                key = data.collection, note.kind, "..."
+            found = self._notes[key]
+            found.count += note.count
+            places = [f"{data.file.base_name}:{lines[at].number}" for at in note.positions]
+            found.places = [*dict.fromkeys([*found.places, *places])][:EXAMPLES_MAX]
+
+    def reject(self, data: DataFile, line: Line, reason: str) -> None:
+        """Save a record in the rejects file, which is created for the first one."""
+        self.counts[data.collection].read += 1
+        self.counts[data.collection].rejected += 1
+        if self.rejected_count <= REJECTS_SHOWN_MAX:
+            start = "\r\x1b[K" if sys.stderr.isatty() else ""  # over the progress bar
+            text = _printable(f"{data.file.name}:{line.number}: rejected: {reason}")
+            click.echo(start + text, err=True)
+        entry = {"file": data.file.name, "line": line.number, "reason": reason}
+        entry["text"] = line.text.decode(errors="backslashreplace")
+        try:
+            if self._rejects is None:
+                opener = partial(os.open, mode=0o600)  # It can hold password hashes.
+                self._rejects = self._resources.enter_context(
+                    open(self._rejects_path, "w", buffering=1, opener=opener)  # noqa: SIM115
+                )
+            self._rejects.write(json.dumps(entry) + "\n")
+        except OSError as error:
+            raise ImportFailed(
+                f"cannot write the rejects file {self._rejects_path}: {error.strerror}. "
+                "Choose another with --rejects."
+            ) from None
+
+    def summary(self) -> Iterator[str]:
+        """Yield the lines of the summary."""
+        yield from self._table()
+        for (collection, kind, subject), found in sorted(self._notes.items()):
+            text = _NOTES[kind].format(count=f"{found.count:,}", subject=subject)
+            more = ", ..." if found.count > len(found.places) else ""
+            place = f" ({', '.join(found.places)}{more})" if found.places else ""
+            yield _printable(f"Note: {collection}{': ' if collection else ''}{text}{place}")
+        for name in self.ignored:
+            yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
+        for problem in self.problems:
+            yield _printable(f"Problem: {problem}")
+        if self.rejected_count:
+            yield f"Problem: {self.rejected_count:,} rejected; see {self._rejects_path}"
+        imported = sum(counts.imported for counts in self.counts.values())
+        repeated = sum(counts.repeated for counts in self.counts.values())
+        what = f"{imported:,} documents and {self.definitions_count:,} schema items"
+        if self._is_dry_run:
+            yield f"Dry run: would import {what}. Nothing was written."
+            return
+        earlier = f" An earlier attempt had written {repeated:,} of them." if repeated else ""
+        verified = "" if self.problems else " The counts were verified."
+        yield f"Imported {what} in {time.monotonic() - self._began_s:.1f} s.{earlier}{verified}"
+
+    def _table(self) -> Iterator[str]:
+        rows = [["COLLECTION", "READ", "IMPORTED", "EXISTING", "EXPIRED", "REJECTED", "STORED"]]
+        for name, each in sorted(self.counts.items()):
+            numbers = each.read, each.imported, each.existing, each.expired, each.rejected
+            stored = "-" if each.stored is None else f"{each.stored:,}"
+            rows.append([_printable(name), *(f"{number:,}" for number in numbers), stored])
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        for name, *cells in rows:
+            aligned = map(str.rjust, cells, widths[1:])
+            yield "  ".join([name.ljust(widths[0]), *aligned])
+
+
+def _printable(text: str) -> str:
+    """Escape control characters, which a file could use to manipulate the terminal."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+class Progress:
+    """A progress bar on a terminal, and otherwise a line on standard error now and then."""
+
+    def __init__(self, report: Report, total_bytes: int, resources: ExitStack) -> None:
+        self._report, self._total_bytes, self._done_bytes = report, max(total_bytes, 1), 0
+        self._next_line_s = time.monotonic()
+        self._is_terminal = sys.stderr.isatty()
+        self._bar = resources.enter_context(
+            click.progressbar(
+                length=self._total_bytes,
+                label="Importing",
+                hidden=not self._is_terminal,
+                item_show_func=lambda _: report.rate_text(),
+                file=sys.stderr,
+            )
+        )
+
+    def advance(self, done_bytes: int) -> None:
+        """Show that the first `done_bytes` of all files have been processed."""
+        self._bar.update(done_bytes - self._done_bytes)
+        self._done_bytes = done_bytes
+        if not self._is_terminal and time.monotonic() >= self._next_line_s:
+            self._next_line_s = time.monotonic() + LOG_INTERVAL_S
+            percent = 100 * done_bytes // self._total_bytes
+            click.echo(f"Importing: {percent}%, {self._report.rate_text()}", err=True)

@@ -1,0 +1,240 @@
+"""The sequence of an import: the schema, the batches of every file, and the verification.
+
+Invariant: the batches of a file depend only on its content. Every run therefore sends the same
+batches, which is how the server recognizes those that it has already applied.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+from threading import Lock
+
+import click
+
+from faunadb.cli.connection import Connection
+from faunadb.cli.importer.dry_run import check_batch
+from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.files import list_files
+from faunadb.cli.importer.report import Progress, Report
+from faunadb.cli.importer.source import DataFile, Source, read_export, read_plain, read_schema
+from faunadb.cli.importer.splitting import Line, split_records
+from faunadb.cli.importer.target import RequestRefused, Target
+from faunadb.fql.importing.messages import (
+    CREDENTIALS,
+    RECORDS_MAX,
+    BatchImport,
+    BatchResult,
+    SchemaImport,
+    SchemaResult,
+)
+
+BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
+LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
+INCOMPLETE = 3  # The exit status if records were rejected or the verification failed.
+
+
+@dataclass(frozen=True)
+class Options:
+    """The options of the command, which `command.py` describes."""
+
+    source: str
+    collection: str
+    schema: str
+    no_schema: bool
+    dry_run: bool
+    rejects: Path
+    import_id: str
+    concurrency: int
+    retry_s: int
+    credentials_dir: Path | None
+    store_ca_file: Path | None
+
+
+@dataclass(frozen=True)
+class _Batch:
+    """Records to send, records that are already rejected, and the bytes read when they end."""
+
+    data: DataFile
+    first: int  # the number of records that earlier batches of the file have sent
+    lines: list[Line]
+    unusable: list[Line]
+    done_bytes: int
+
+
+_Outcomes = list[tuple[Sequence[Line], BatchResult]]
+
+
+def run_import(
+    connection: Connection, options: Options, reconnect: Callable[[], Connection] | None = None
+) -> int:
+    """Import, print the summary and return the exit status. Raises `ImportFailed`."""
+    source = _read_source(options)
+    with ExitStack() as resources:
+        target = resources.enter_context(closing(Target(connection, options.retry_s, reconnect)))
+        report = Report(options.rejects, resources, is_dry_run=options.dry_run)
+        report.ignored, report.problems = source.ignored, list(source.problems)
+        loader = _Loader(target, options, source, report)
+        if reconnect is None:
+            target.discover_members()
+        loader.load()
+        _verify(None if options.dry_run else target, source, report)
+    for line in report.summary():
+        click.echo(line)
+    return INCOMPLETE if report.problems or report.rejected_count else 0
+
+
+def _read_source(options: Options) -> Source:
+    access = options.credentials_dir, options.store_ca_file
+    files = list_files(options.source, *access)
+    if Path(options.source).resolve() == options.rejects.resolve():
+        raise ImportFailed("the source is the rejects file; choose another with --rejects")
+    files = [file for file in files if len(files) == 1 or file.base_name != options.rejects.name]
+    if options.no_schema or options.schema:
+        files = [file for file in files if not file.name.endswith(".fsl")]
+    source = read_plain(files, options.collection) if options.collection else read_export(files)
+    if options.schema:
+        source.schema = read_schema(list_files(options.schema, *access))
+        if not source.schema:
+            raise ImportFailed(f"--schema {options.schema} has no .fsl files")
+    return source
+
+
+class _Loader:
+    """Imports the schema when it is created, and the data files in `load`."""
+
+    def __init__(self, target: Target, options: Options, source: Source, report: Report) -> None:
+        self._target, self._options, self._source, self._report = target, options, source, report
+        self._collections = source.collections - {CREDENTIALS}
+        self._schema_lock = Lock()
+        self._later_schemas: deque[SchemaResult] = deque()
+        try:
+            self._schema = self._import_schema(source.schema)
+        except RequestRefused as error:
+            if error.code != "invalid_schema":
+                raise
+            raise ImportFailed(
+                f"the schema cannot be imported, and nothing was written:\n{error.message}\n"
+                "Correct a copy of the files and pass it with --schema."
+            ) from None
+        self._record(self._schema)
+
+    def _import_schema(self, files: dict[str, str]) -> SchemaResult:
+        names = tuple(sorted(self._collections))
+        return self._target.import_schema(SchemaImport(files, names, self._options.dry_run))
+
+    def _record(self, schema: SchemaResult) -> None:
+        earlier = 0 if self._options.dry_run else self._report.definitions_count
+        self._report.definitions_count = earlier + schema.created
+        self._report.add_schema_notes(schema.notes)
+
+    def load(self) -> None:
+        """Send the batches of all files, several at a time, and report them in order."""
+        total_bytes = sum(data.file.size_bytes for data in self._source.data)
+        pending: deque[tuple[_Batch, Future[_Outcomes]]] = deque()
+        with ExitStack() as stack:
+            progress = Progress(self._report, total_bytes, stack)
+            pool = ThreadPoolExecutor(1 if self._options.dry_run else self._options.concurrency)
+            stack.callback(pool.shutdown, cancel_futures=True)
+            try:
+                for batch in _batches(self._source.data):
+                    pending.append((batch, pool.submit(self._send, batch)))
+                    if len(pending) > self._options.concurrency:
+                        self._finish(*pending.popleft(), progress)
+                while pending:
+                    self._finish(*pending.popleft(), progress)
+            except BaseException:
+                self._target.stop()
+                raise
+
+    def _finish(self, batch: _Batch, future: Future[_Outcomes], progress: Progress) -> None:
+        for lines, result in future.result():
+            self._report.add(batch.data, lines, result)
+        for line in batch.unusable:
+            self._report.reject(batch.data, line, line.problem)
+        while self._later_schemas:
+            self._record(self._later_schemas.popleft())
+        progress.advance(batch.done_bytes)
+
+    def _send(self, batch: _Batch) -> _Outcomes:
+        """Import a batch, in several requests if the server consumes only a part of it."""
+        outcomes: _Outcomes = []
+        data, sent = batch.data, 0
+        while lines := batch.lines[sent:]:
+            key = f"{self._options.import_id}/{data.key}/{batch.first + sent}"
+            header = BatchImport(data.collection, key, data.origin, data.columns)
+            result = self._evaluate(header, [line.text for line in lines])
+            if result.missing_collections:
+                self._create_collections(result.missing_collections)
+            else:
+                outcomes.append((lines[: result.consumed], result))
+                sent += result.consumed
+        return outcomes
+
+    def _evaluate(self, header: BatchImport, lines: list[bytes]) -> BatchResult:
+        if self._options.dry_run:
+            return check_batch(self._schema.collections, header, lines)
+        try:
+            return self._target.import_batch(header, lines)
+        except RequestRefused as error:
+            if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
+                raise
+            return BatchResult(consumed=1, rejects={0: error.message})  # too large for a worker
+
+    def _create_collections(self, names: list[str]) -> None:
+        """Create the collections that references name, but that have no file and no schema."""
+        with self._schema_lock:
+            self._collections |= set(names)
+            self._schema = self._import_schema(self._source.schema if self._options.dry_run else {})
+            self._later_schemas.append(self._schema)
+
+
+def _batches(files: Sequence[DataFile]) -> Iterator[_Batch]:
+    done_bytes = 0
+    for data in files:
+        first = size_bytes = 0
+        lines: list[Line] = []
+        unusable: list[Line] = []
+        for line, offset in _lines(data):
+            size_bytes += len(line.text)
+            is_full = size_bytes > BATCH_BYTES_MAX or len(lines) + len(unusable) == RECORDS_MAX
+            if is_full and (lines or unusable):
+                yield _Batch(data, first, lines, unusable, done_bytes + offset())
+                first, size_bytes, lines, unusable = first + len(lines), len(line.text), [], []
+            if len(line.text) > LINE_BYTES_MAX and not line.problem:
+                unusable.append(line._replace(problem="the record is larger than 8 MiB"))
+            else:
+                (unusable if line.problem else lines).append(line)
+        done_bytes += data.file.size_bytes
+        yield _Batch(data, first, lines, unusable, done_bytes)
+
+
+def _lines(data: DataFile) -> Iterator[tuple[Line, Callable[[], int]]]:
+    """Yield each record, with a function that returns how much of the file has been read."""
+    with data.file.open() as (content, offset):
+        has_pages = data.origin in ("snapshot", "query")
+        for line in split_records(content, data.file.suffix, has_pages=has_pages):
+            yield line, offset
+
+
+def _verify(target: Target | None, source: Source, report: Report) -> None:
+    """Compare the records with the manifest, and the imported documents with the database."""
+    for name in sorted(source.collections):
+        counts, listed = report.counts[name], source.document_counts.get(name)
+        if listed is not None and listed != counts.read:
+            report.problems.append(
+                f"{name}: the manifest lists {listed:,} documents, but the files have "
+                f"{counts.read:,}. The export is incomplete or was changed."
+            )
+        if target is None:
+            continue
+        counts.stored, read_us = target.count(name)
+        expected = counts.imported - (counts.expiring if counts.first_expiry_us <= read_us else 0)
+        if counts.stored < expected:
+            report.problems.append(
+                f"{name}: {counts.imported:,} documents were imported, but the collection has "
+                f"{counts.stored:,}. Documents that were deleted since stay deleted. To load them "
+                "again, pass a new --import-id."
+            )

@@ -1,0 +1,198 @@
+"""Recognition of what a source contains: data files, schema files and manifests.
+
+An export has its data in `**/collections/<Name>/`. Without such folders, every JSON file of
+exported documents is taken, as a script with a driver writes them. Manifests are optional, and are
+used only to find out whether something is missing.
+"""
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any, Literal
+
+import msgspec
+
+from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.files import DAMAGE, SourceFile
+from faunadb.cli.importer.splitting import guess_columns, split_records
+from faunadb.fql.importing.messages import CREDENTIALS, Origin
+from faunadb.fql.importing.records import exported_collection
+
+SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
+SNIFFED_RECORDS_MAX = 100
+_JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
+_CSV_SUFFIXES = frozenset({"csv", "tsv"})
+_MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
+_FILE_NUMBER = re.compile(r"_[0-9]{2}_[0-9]{6}$")
+
+
+@dataclass(frozen=True)
+class DataFile:
+    """A file of records. `key` identifies it in every run, so that its batches are recognized."""
+
+    file: SourceFile
+    collection: str
+    origin: Origin
+    key: str
+    columns: dict[str, Literal["Number", "Boolean"]] = field(default_factory=dict)
+
+
+@dataclass
+class Source:
+    """The contents of a source. `problems` are the signs that it is incomplete."""
+
+    data: list[DataFile] = field(default_factory=list)
+    schema: dict[str, str] = field(default_factory=dict)
+    collections: set[str] = field(default_factory=set)  # includes those without files
+    document_counts: dict[str, int] = field(default_factory=dict)
+    ignored: list[str] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+
+def read_export(files: Sequence[SourceFile]) -> Source:
+    """Classify the files of an export. Raises `ImportFailed` if it is not one."""
+    source = Source(schema=read_schema(files))
+    candidates = [file for file in files if file.suffix in _JSON_SUFFIXES | _CSV_SUFFIXES]
+    has_folders = any(_folder_collection(file) for file in candidates)
+    manifests = []
+    for file in candidates:
+        if (name := _folder_collection(file)) is not None:
+            source.data.append(DataFile(file, name, "snapshot", file.base_name))
+        elif _MANIFEST.fullmatch(file.base_name) and (manifest := _manifest(file)) is not None:
+            manifests.append(manifest)
+        elif not has_folders and (name := _sniffed_collection(file)) is not None:
+            origin: Origin = "snapshot" if _FILE_NUMBER.search(_stem(file)) else "query"
+            source.data.append(DataFile(file, name, origin, file.base_name))
+        else:
+            source.ignored.append(file.name)
+    if not (source.data or source.schema or manifests):
+        hint = "To load plain CSV or JSON Lines files, name their collection with --collection."
+        raise ImportFailed(f"the source has no exported documents and no .fsl files. {hint}")
+    source.data.sort(key=lambda data: data.collection == CREDENTIALS)
+    source.collections |= {data.collection for data in source.data}
+    _check_manifests(source, manifests)
+    return source
+
+
+def read_plain(files: Sequence[SourceFile], collection: str) -> Source:
+    """Take the CSV and JSON files as rows for `collection`. This reads each file once or twice."""
+    source = Source(collections={collection})
+    for file in files:
+        if file.suffix not in _JSON_SUFFIXES | _CSV_SUFFIXES and len(files) > 1:
+            source.ignored.append(file.name)
+            continue
+        # Rows without IDs cannot be matched with documents, so only the same file is resumed.
+        key = f"{file.base_name}/{_digest(file)}"
+        if file.suffix in _CSV_SUFFIXES:
+            with file.open() as (content, _):
+                columns = guess_columns(split_records(content, file.suffix, has_pages=False))
+            source.data.append(DataFile(file, collection, "csv", key, columns))
+        else:
+            source.data.append(DataFile(file, collection, "json", key))
+    if not source.data:
+        raise ImportFailed("the source has no .csv, .tsv, .json, .jsonl or .ndjson files")
+    return source
+
+
+def read_schema(files: Sequence[SourceFile]) -> dict[str, str]:
+    """Return the text of the `.fsl` files, by their path below the schema's folder."""
+    found = [file for file in files if file.name.endswith(".fsl")]
+    if not found:
+        return {}
+    common = posixpath.commonpath([posixpath.dirname(file.name) for file in found])
+    if "schema" in (parts := common.split("/")):
+        common = "/".join(parts[: parts.index("schema") + 1])
+    try:
+        return {file.name.removeprefix(f"{common}/"): _read_small(file).decode() for file in found}
+    except (UnicodeDecodeError, *DAMAGE) as error:
+        raise ImportFailed(f"a schema file is not UTF-8 text: {error}") from None
+
+
+def _read_small(file: SourceFile) -> bytes:
+    with file.open() as (content, _):
+        data = content.read(SMALL_FILE_BYTES_MAX + 1)
+    if len(data) > SMALL_FILE_BYTES_MAX:
+        raise ImportFailed(f"{file.name} is larger than {SMALL_FILE_BYTES_MAX >> 20} MiB")
+    return data
+
+
+def _digest(file: SourceFile) -> str:
+    digest = hashlib.sha256()
+    with suppress(*DAMAGE), file.open() as (content, _):
+        while part := content.read(64 * 1024):
+            digest.update(part)
+    return digest.hexdigest()
+
+
+def _stem(file: SourceFile) -> str:
+    return file.base_name.removesuffix(".gz").rpartition(".")[0]
+
+
+def _folder_collection(file: SourceFile) -> str | None:
+    match file.name.split("/"):
+        case [*_, "collections", name, _] if file.suffix in _JSON_SUFFIXES:
+            return name
+    return None
+
+
+def _sniffed_collection(file: SourceFile) -> str | None:
+    """Return the collection of the first exported document in a file, or None if it has none."""
+    if file.suffix in _CSV_SUFFIXES:
+        return None
+    count = 0
+    with file.open() as (content, _):
+        for line in islice(
+            split_records(content, file.suffix, has_pages=True), SNIFFED_RECORDS_MAX
+        ):
+            count += 1
+            with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+                if name := exported_collection(msgspec.json.decode(line.text)):
+                    return name
+    is_numbered = _FILE_NUMBER.search(_stem(file)) is not None
+    return _FILE_NUMBER.sub("", _stem(file)) if is_numbered or not count else None
+
+
+def _manifest(file: SourceFile) -> dict[str, Any] | None:
+    """Return a manifest, or None for a file that merely has the name of one."""
+    if file.size_bytes > SMALL_FILE_BYTES_MAX:
+        return None
+    with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError, *DAMAGE):
+        found = msgspec.json.decode(_read_small(file), type=dict[str, Any])
+        return None if "coll" in found or "data" in found else found
+    return None
+
+
+def _check_manifests(source: Source, manifests: list[dict[str, Any]]) -> None:
+    parts = [manifest for manifest in manifests if "part" in manifest]
+    for group in (parts, [manifest for manifest in manifests if "part" not in manifest]):
+        if len({str((each.get("export_id"), each.get("snapshot_ts"))) for each in group}) > 1:
+            raise ImportFailed("the source holds several exports; pass the folder of one of them")
+    names = {data.file.base_name for data in source.data}
+    for manifest in manifests:
+        source.collections |= set(_strings(manifest.get("collections")))
+        if isinstance(counts := manifest.get("document_counts"), dict):
+            source.document_counts |= {k: v for k, v in counts.items() if type(v) is int}
+        source.problems += [
+            f"The manifest lists the file {key}, which is missing."
+            for key in _strings(manifest.get("object_keys"))
+            if "collections/" in key and key.rpartition("/")[2] not in names
+        ]
+    source.collections |= source.document_counts.keys()
+    parts_count = max(_integers(parts, "total_parts"), default=0)
+    if len(parts) < parts_count:
+        source.problems.append(f"The export has {parts_count} parts, but {len(parts)} were found.")
+    if len(source.data) < (files_count := sum(_integers(parts, "files_count"))):
+        text = f"The export has {files_count} data files, but {len(source.data)} were found."
+        source.problems.append(text)
+
+
+def _strings(value: object) -> list[str]:
+    return [item for item in value if type(item) is str] if isinstance(value, list) else []
+
+
+def _integers(manifests: list[dict[str, Any]], name: str) -> Iterator[int]:
+    return (each[name] for each in manifests if type(each.get(name)) is int)

@@ -1,0 +1,266 @@
+"""Splitting of JSON Lines, JSON and CSV files into records, in bounded memory.
+
+JSON is not parsed here. Only strings and brackets are recognized, so that a malformed document is
+rejected alone and with its line number, which a streaming parser would not allow.
+"""
+
+import csv
+import io
+import re
+from collections.abc import Iterator
+from itertools import chain
+from typing import BinaryIO, Literal, NamedTuple
+
+import msgspec
+
+from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.files import DAMAGE
+
+RECORD_BYTES_MAX = 64 * 1024 * 1024  # The rest of a file is not read after a longer record.
+CHUNK_BYTES = 256 * 1024
+# Possessive quantifiers would be simpler, but they match wrongly before Python 3.11.5.
+_STRING = rb'"[^"\\\n]*(?:\\.[^"\\\n]*)*"'
+_UP_TO_BRACKET = re.compile(rb'[^"\[\]{}]*(?:%b[^"\[\]{}]*)*' % _STRING)
+_SCALAR = re.compile(rb'[^",\[\]{}\n]*(?:%b[^",\[\]{}\n]*)*' % _STRING)
+_SEPARATORS = re.compile(rb"[\s,]*")
+_PAGE = re.compile(rb'\{\s*"data"\s*:\s*\[')
+_LOOKAHEAD_BYTES = 1024
+_NUMBER = re.compile(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]+)?([eE][+-]?[0-9]{1,2})?")
+_OPENING, _QUOTE = b"[{", ord('"')
+
+
+class Line(NamedTuple):
+    """One record as a line of JSON, and the line on which it starts in its file.
+
+    With a `problem`, `text` is whatever was found there, and the record must be rejected.
+    """
+
+    number: int
+    text: bytes
+    problem: str = ""
+
+
+class _Unreadable(Exception):
+    """The rest of a file cannot be split into records."""
+
+
+def split_records(content: BinaryIO, suffix: str, *, has_pages: bool) -> Iterator[Line]:
+    """Yield the records of a file. With `has_pages`, `{"data": [...]}` stands for its elements."""
+    splitter: _Lines | _Values | _Rows
+    if suffix in ("csv", "tsv"):
+        splitter = _Rows(content)
+    elif suffix in ("jsonl", "ndjson"):
+        splitter = _Lines(content)
+    else:
+        splitter = _Values(content, has_pages=has_pages)
+    try:
+        yield from splitter.records()
+    except (_Unreadable, *DAMAGE) as error:
+        reason = f"the file is damaged from here on, and the rest was not read: {error}"
+        yield Line(splitter.line, splitter.unfinished(), reason)
+
+
+def _read_line(content: BinaryIO) -> bytes:
+    text = content.readline(RECORD_BYTES_MAX)
+    if len(text) == RECORD_BYTES_MAX:
+        raise _Unreadable(f"a line is longer than {RECORD_BYTES_MAX >> 20} MiB")
+    return text
+
+
+class _Lines:
+    def __init__(self, content: BinaryIO) -> None:
+        self._content, self.line = content, 1
+
+    def records(self) -> Iterator[Line]:
+        while text := _read_line(self._content):
+            if text := text.strip():
+                yield Line(self.line, text)
+            self.line += 1
+
+    def unfinished(self) -> bytes:
+        return b""
+
+
+class _Values:
+    """The elements of JSON arrays, or a sequence of objects. `line` is that of `_start`."""
+
+    def __init__(self, content: BinaryIO, *, has_pages: bool) -> None:
+        self._content, self._has_pages = content, has_pages
+        self._buffer, self._start, self.line = b"", 0, 1
+        self._damage: Exception | None = None
+
+    def records(self) -> Iterator[Line]:
+        while first := self._peek():
+            if first == b"[":
+                self._take(1)
+                yield from self._elements(has_pages=self._has_pages)
+            else:
+                yield from self._value(has_pages=self._has_pages)
+
+    def unfinished(self) -> bytes:
+        return self._buffer[self._start :]
+
+    def _elements(self, *, has_pages: bool) -> Iterator[Line]:
+        while (first := self._peek()) != b"]":
+            if not first:
+                raise _Unreadable("the file ends inside an array")
+            yield from self._value(has_pages=has_pages)
+        self._take(1)
+
+    def _value(self, *, has_pages: bool) -> Iterator[Line]:
+        if has_pages and (page := _PAGE.match(self._buffer, self._start)):
+            self._take(page.end() - self._start)
+            yield from self._elements(has_pages=False)
+            self._take(self._container_length(depth=1))
+            return
+        is_container = self._buffer[self._start] in _OPENING
+        length = self._container_length(depth=0) if is_container else self._scalar_length()
+        line = self.line
+        # Like a newline, a tab is white space between tokens and an error inside a string.
+        yield Line(line, self._take(length).replace(b"\n", b"\t"))
+
+    def _scalar_length(self) -> int:
+        while True:
+            found = _SCALAR.match(self._buffer, self._start)
+            assert found is not None
+            end = found.end()
+            if self._buffer[end : end + 1] in (b"", b'"'):  # incomplete, or a string is not closed
+                end = self._buffer.find(b"\n", end)
+            if end >= 0:
+                return max(end - self._start, 1)
+            if not self._fill():
+                return len(self._buffer)
+
+    def _container_length(self, depth: int) -> int:
+        """Return the distance to the end of the bracket that closes `depth` or the next opening."""
+        offset = self._start
+        while True:
+            found = _UP_TO_BRACKET.match(self._buffer, offset)
+            assert found is not None
+            offset, buffer = found.end(), self._buffer
+            if offset < len(buffer) and buffer[offset] != _QUOTE:
+                depth += 1 if buffer[offset] in _OPENING else -1
+                offset += 1
+                if not depth:
+                    return offset - self._start
+            elif (line_end := buffer.find(b"\n", offset)) >= 0:  # a string that is not closed
+                if buffer.find(b"\n", self._start, offset) < 0:
+                    return line_end - self._start
+                offset = line_end
+            else:
+                offset -= self._start
+                if not self._fill():
+                    raise _Unreadable("the file ends inside a document")
+
+    def _peek(self) -> bytes:
+        """Skip white space and commas, and return the next byte, or b"" at the end."""
+        while True:
+            found = _SEPARATORS.match(self._buffer, self._start)
+            assert found is not None
+            self._take(found.end() - self._start)
+            left = len(self._buffer) - self._start
+            if left >= _LOOKAHEAD_BYTES or (left and self._damage) or not self._fill():
+                return self._buffer[self._start : self._start + 1]
+
+    def _take(self, length: int) -> bytes:
+        text = self._buffer[self._start : self._start + length]
+        self._start += length
+        self.line += text.count(b"\n")
+        return text
+
+    def _fill(self) -> bool:
+        """Drop what was taken and read on. Return False at the end of the file."""
+        if self._damage is not None:
+            raise self._damage
+        self._buffer, self._start = self._buffer[self._start :], 0
+        if len(self._buffer) >= RECORD_BYTES_MAX:
+            raise _Unreadable(f"a document is longer than {RECORD_BYTES_MAX >> 20} MiB")
+        parts, wanted = [self._buffer], max(CHUNK_BYTES, len(self._buffer))
+        try:
+            while wanted > 0 and (part := self._content.read1(wanted)):  # type: ignore[attr-defined]
+                parts.append(part)
+                wanted -= len(part)
+        except DAMAGE as error:
+            self._damage = error  # The records before it are still good.
+        self._buffer = b"".join(parts)
+        return len(parts) > 1 or self._damage is not None
+
+
+class _Rows:
+    """The rows of a CSV file as JSON objects of strings. The first row names the columns."""
+
+    def __init__(self, content: BinaryIO) -> None:
+        self._content, self.line = content, 1
+        self._text: list[str] = []  # of the current row
+
+    def records(self) -> Iterator[Line]:
+        csv.field_size_limit(RECORD_BYTES_MAX // 8)
+        lines = self._lines()
+        header = next(lines, "")
+        delimiter = max(",;\t", key=header.count)
+        reader = csv.reader(chain([header], lines), delimiter=delimiter, strict=True)
+        names: list[str] = []
+        while True:
+            try:
+                cells, problem = next(reader, None), ""
+            except csv.Error as error:
+                cells, problem = [""], f"invalid CSV: {error}"
+            if cells is None:
+                return
+            if cells and not names:
+                names = _column_names(cells, problem)
+            elif cells:
+                yield self._row(names, cells, problem)
+            self.line += len(self._text)
+            self._text.clear()
+
+    def _row(self, names: list[str], cells: list[str], problem: str) -> Line:
+        if not problem and len(cells) != len(names):
+            problem = f"the row has {len(cells)} cells, but the header has {len(names)}"
+        if not problem:
+            try:
+                return Line(self.line, msgspec.json.encode(dict(zip(names, cells, strict=True))))
+            except UnicodeEncodeError:
+                problem = "the row is not valid UTF-8"
+        return Line(self.line, self.unfinished(), problem)
+
+    def _lines(self) -> Iterator[str]:
+        while raw := _read_line(self._content):
+            for text in io.StringIO(raw.decode(errors="surrogateescape"), newline=""):
+                self._text.append(text)
+                yield text
+
+    def unfinished(self) -> bytes:
+        return "".join(self._text).rstrip("\r\n").encode(errors="surrogateescape")
+
+
+def _column_names(cells: list[str], problem: str) -> list[str]:
+    names = [cell.strip() for cell in cells]
+    if (
+        problem
+        or not all(names)
+        or len(set(names)) < len(names)
+        or not "".join(names).isprintable()
+    ):
+        raise ImportFailed(
+            "the first row of a CSV file must give each column a name of its own, in UTF-8, "
+            f"but it is {','.join(cells)[:200]!a}"
+        )
+    return names
+
+
+def guess_columns(rows: Iterator[Line]) -> dict[str, Literal["Number", "Boolean"]]:
+    """Return the CSV columns in which every cell that is not empty is a number, or a boolean.
+
+    A number with a leading zero, such as a postal code, makes its column a string.
+    """
+    kinds: dict[str, Literal["Number", "Boolean"]] = {}
+    strings: set[str] = set()
+    for row in rows:
+        for name, text in () if row.problem else msgspec.json.decode(row.text).items():
+            if text and name not in strings:
+                is_boolean = text.lower() in ("true", "false")
+                kind = kinds.setdefault(name, "Boolean" if is_boolean else "Number")
+                if not (is_boolean if kind == "Boolean" else _NUMBER.fullmatch(text)):
+                    strings.add(name)
+    return {name: kind for name, kind in kinds.items() if name not in strings}

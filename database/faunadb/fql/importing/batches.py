@@ -1,0 +1,213 @@
+"""The import of one batch of records into one collection, as one transaction.
+
+An exported document is written as it is: defaults, field types, check constraints and unique
+constraints do not apply, but its index entries are written as usual. A plain row is new data, and
+passes the same checks as in `create`. An existing document is never overwritten.
+
+The transaction also stores a receipt with the outcome, under a hash of the batch. If the batch is
+sent again, only its rejected records are tried again. An import can therefore resume without state
+of its own, and neither duplicates documents nor undoes what an application has done to them since.
+"""
+
+import hashlib
+from collections.abc import Sequence
+from functools import cache, partial
+from typing import Protocol
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.fql.documents import writes
+from faunadb.fql.documents.identities import delete_secrets
+from faunadb.fql.importing.messages import (
+    CREDENTIALS,
+    BatchImport,
+    BatchResult,
+    InvalidRecord,
+    NoteKind,
+    Notes,
+)
+from faunadb.fql.importing.records import Record, RecordDecoder
+from faunadb.fql.importing.schema import collection_shapes
+from faunadb.fql.runtime.documents import find_definition
+from faunadb.fql.runtime.state import Doc, Runtime
+from faunadb.fql.runtime.storable import path_text
+from faunadb.fql.runtime.view import View
+from faunadb.model import schema
+from faunadb.model.codec import encode_value
+from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
+from faunadb.model.values import Fields, Ref, Time
+
+RECEIPT_DAYS = 30
+WRITTEN_BYTES_MAX = 2 * 1024 * 1024  # A batch ends with the record that exceeds this.
+MISSING_COLLECTIONS_MAX = 100  # per response
+REASON_CHARACTERS_MAX = 400
+_RECEIPTS = SystemCollection.IMPORT_RECEIPT
+
+
+class ImportView(View, Protocol):
+    """A view with the writes that only an import may make."""
+
+    def put_imported(
+        self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
+    ) -> None:
+        """Write a document like `put`, with its `original_ts`."""
+        ...
+
+    def discard_write(self, coll: int, doc_id: int) -> None:
+        """Undo this query's writes of a document, if there are any."""
+        ...
+
+
+def import_batch(
+    rt: Runtime, view: ImportView, batch: BatchImport, lines: Sequence[bytes]
+) -> BatchResult:
+    """Write the records to `view`, the view of `rt`. Raises `QueryError` for the whole batch.
+
+    The caller must discard the writes if the result has `missing_collections`.
+    """
+    found = schema.CREDENTIALS if batch.collection == CREDENTIALS else None
+    definition = found or rt.schema.names.get(batch.collection)
+    if not isinstance(definition, CollectionDefinition):
+        raise QueryError(
+            "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
+        )
+    receipt_id = _receipt_id(definition, batch, lines)
+    receipt = view.get(_RECEIPTS, receipt_id)
+    result = BatchResult() if receipt is None else _stored_result(receipt)
+    rejected = list(result.rejects)
+    writer = _BatchWriter(rt, view, definition, batch, result)
+    for position in range(len(lines)) if receipt is None else rejected:
+        writer.add(position, lines[position])
+        result.consumed = max(result.consumed, position + 1)
+        if view.bytes_written > WRITTEN_BYTES_MAX:
+            break
+    if missing := writer.decoder.values.missing_collections:
+        return BatchResult(missing_collections=sorted(missing)[:MISSING_COLLECTIONS_MAX])
+    result.notes = writer.notes.all()
+    if receipt is None or len(result.rejects) < len(rejected):
+        fields: Fields = {
+            "name": definition.name,
+            "result": msgspec.msgpack.encode(result),
+            "ttl": Time.from_micros(view.snapshot_ts + RECEIPT_DAYS * 86_400_000_000),
+        }
+        view.catalog.put_definition(_RECEIPTS, receipt_id, fields)
+    return result
+
+
+def _receipt_id(coll: CollectionDefinition, batch: BatchImport, lines: Sequence[bytes]) -> int:
+    """Hash a batch. A collection that was deleted and created again has another ID."""
+    header = msgspec.json.encode([coll.id, batch.key, batch.origin])
+    digest = hashlib.sha256(b"\n".join([header, *lines])).digest()
+    return int.from_bytes(digest[:8]) >> 1
+
+
+def _stored_result(receipt: Document) -> BatchResult:
+    stored = receipt.data["result"]
+    assert isinstance(stored, bytes)
+    result = msgspec.msgpack.decode(stored, type=BatchResult)
+    result.repeated = result.imported
+    return result
+
+
+class _BatchWriter:
+    """Writes records one at a time and counts their outcomes in `result`."""
+
+    def __init__(
+        self,
+        rt: Runtime,
+        view: ImportView,
+        definition: CollectionDefinition,
+        batch: BatchImport,
+        result: BatchResult,
+    ) -> None:
+        self._rt, self._view, self._definition, self._result = rt, view, definition, result
+        self._is_credential = definition is schema.CREDENTIALS
+        shapes = collection_shapes(rt.schema.collections.values())
+        self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
+        self.notes = Notes(result.notes)
+
+    def add(self, position: int, line: bytes) -> None:
+        self.notes.position = position
+        try:
+            self._add(self.decoder.decode(line))
+        except InvalidRecord as error:
+            self._result.rejects[position] = str(error)[:REASON_CHARACTERS_MAX]
+        else:
+            self._result.rejects.pop(position, None)
+
+    def _add(self, record: Record) -> None:
+        view, coll, result = self._view, self._definition.id, self._result
+        if record.ttl is not None and record.ttl.nanos <= view.snapshot_ts * 1000:
+            result.expired += 1
+            self.notes.add(NoteKind.EXPIRED)
+            return
+        if record.id is not None and (existing := view.get(coll, record.id)) is not None:
+            _require_same(existing, record)
+            result.existing += 1
+            return
+        doc_id = view.free_id(coll) if record.id is None else record.id
+        try:
+            ttl = (self._put_exported if record.is_exported else self._create)(doc_id, record)
+        except QueryError as error:
+            view.discard_write(coll, doc_id)
+            self._rt.epoch += 1
+            raise InvalidRecord(_reason(error)) from None
+        if record.id is not None and not self._is_credential:
+            delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=True)
+        result.imported += 1
+        if ttl is not None:
+            expiry_us = min(ttl.micros, 2**63 - 1)
+            result.expiring += 1
+            result.first_expiry_us = min(expiry_us, result.first_expiry_us or expiry_us)
+        for kind, subject in self.decoder.values.notes:
+            self.notes.add(kind, subject)
+
+    def _put_exported(self, doc_id: int, record: Record) -> Time | None:
+        definition = self._definition
+        document = Document(definition.id, doc_id, None, record.fields, record.ttl, record.ts_us)
+        try:
+            self._view.put_imported(definition, document, enforce_unique=True)
+        except QueryError as error:
+            if error.code != "constraint_failure":
+                raise
+            if self._is_credential:
+                raise QueryError(error.code, "Its document already has a credential.") from None
+            self._view.put_imported(definition, document, enforce_unique=False)
+            for paths, _ in error.constraint_failures:
+                terms = ", ".join(f".{path_text(path)}" for path in paths)
+                self.decoder.values.notes.append((NoteKind.DUPLICATE, f"[{terms}]"))
+        self._rt.epoch += 1
+        return record.ttl
+
+    def _create(self, doc_id: int, record: Record) -> Time | None:
+        rt, definition, subject = self._rt, self._definition, "the document"
+        writes.reject_computed_fields(definition, record.fields, "create", subject)
+        _, default_ttl = writes.split_ttl(rt, definition, {}, raw=True)
+        fields = writes.apply_defaults(rt, definition, record.fields, "create", subject)
+        ttl: Time | None = record.ttl or default_ttl
+        writes.put(rt, definition, Doc(definition.id, doc_id), fields, ttl, ("create", subject))
+        return ttl
+
+
+def _definition_id(rt: Runtime, coll: int, name: str) -> int | None:
+    found = find_definition(rt, coll, name)
+    return None if found is None else found.id
+
+
+def _require_same(existing: Document, record: Record) -> None:
+    """Raise `InvalidRecord` unless the stored document has the content of `record`."""
+    stored = existing.data
+    if not record.is_exported:  # Defaults may have added fields.
+        stored = {name: stored.get(name) for name in record.fields}
+    is_same = stored == record.fields or encode_value(stored) == encode_value(record.fields)  # NaN
+    if not is_same or (record.is_exported and existing.ttl != record.ttl):
+        raise InvalidRecord(f"another document with the ID {existing.id} exists, and was kept")
+
+
+def _reason(error: QueryError) -> str:
+    failures = [
+        f"{', '.join(map(path_text, paths))}: {message}".removeprefix(": ")
+        for paths, message in error.constraint_failures
+    ]
+    return "; ".join(failures) or error.message

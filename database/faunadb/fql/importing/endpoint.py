@@ -1,0 +1,51 @@
+"""Handling of a request to `/import/1`, which only an admin secret may send.
+
+The request is evaluated like a query that writes, in the caller's database. Its writes are
+therefore replicated, limited and audited like any others.
+"""
+
+import msgspec
+
+from faunadb.errors import Forbidden, InvalidRequest, QueryError
+from faunadb.fql.importing.batches import ImportView, import_batch
+from faunadb.fql.importing.messages import RECORDS_MAX, BatchImport, SchemaImport
+from faunadb.fql.importing.schema import import_schema
+from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
+from faunadb.fql.runtime.state import Compiler, Context, Runtime
+from faunadb.fql.schema_api.endpoints import schema_error_message
+
+# A response with this status is successful, but its writes are discarded like those of an error.
+NOT_APPLIED = 202
+_header_decoder: msgspec.json.Decoder[SchemaImport | BatchImport] = msgspec.json.Decoder(
+    SchemaImport | BatchImport
+)
+
+
+def handle_import(
+    body: bytes, view: ImportView, context: Context, compiler: Compiler, steps: int
+) -> tuple[int, bytes]:
+    """Return the status and the JSON of the result or error. Raises `OverBudget`."""
+    try:
+        if context.role != "admin":
+            raise Forbidden("An import requires an admin secret.")
+        rt = Runtime(view, context, compiler, steps_left=steps)
+        rt.charge(STEPS_OFF_LOOP)
+        request, lines = _parse(body)
+        if isinstance(request, SchemaImport):
+            status = NOT_APPLIED if request.dry_run else 200
+            return status, msgspec.json.encode(import_schema(rt, request))
+        result = import_batch(rt, view, request, lines)
+        return NOT_APPLIED if result.missing_collections else 200, msgspec.json.encode(result)
+    except (InvalidRequest, QueryError) as error:
+        message = schema_error_message(error) if isinstance(error, QueryError) else str(error)
+        return error.http_status, msgspec.json.encode({"code": error.code, "message": message})
+
+
+def _parse(body: bytes) -> tuple[SchemaImport | BatchImport, list[bytes]]:
+    header, *lines = body.removesuffix(b"\n").split(b"\n", RECORDS_MAX + 1)
+    if len(lines) > RECORDS_MAX:
+        raise InvalidRequest(f"A batch is limited to {RECORDS_MAX} records. Split it.")
+    try:
+        return _header_decoder.decode(header), lines
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise InvalidRequest(f"The first line is not a valid import request: {error}") from None

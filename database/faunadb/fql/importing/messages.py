@@ -1,0 +1,141 @@
+"""The requests and responses of `/import/1`, which the server and `faunadb import` share.
+
+A request body is JSON Lines. Its first line is a `SchemaImport` or a `BatchImport`. Each further
+line of a batch is one record, and the position of a record counts those lines from 0.
+"""
+
+from enum import StrEnum
+from typing import Literal
+
+import msgspec
+
+PATH = "/import/1"
+RECORDS_MAX = 1000  # per batch
+EXAMPLES_MAX = 5  # per note
+NOTES_MAX = 200  # Further notes are merged by kind and lose their subject.
+CREDENTIALS = "Credential"
+
+# "snapshot" and "query" records are exported documents in any format, and those of "query" may
+# include computed fields. "json" and "csv" records are plain rows, and those of "csv" hold strings.
+Origin = Literal["snapshot", "query", "json", "csv"]
+
+
+class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"):
+    """A request to add the definitions in `files` that the database does not have yet.
+
+    Each of `collections` that is still missing then is created without field definitions.
+    """
+
+    files: dict[str, str] = {}
+    collections: tuple[str, ...] = ()
+    dry_run: bool = False
+
+
+class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="documents"):
+    """The header of a batch. The same `key`, collection and records are applied only once.
+
+    `columns` has the type to assume for each CSV column that the schema does not declare.
+    """
+
+    collection: str
+    key: str
+    origin: Origin = "snapshot"
+    columns: dict[str, Literal["Number", "Boolean"]] = {}
+
+
+class NoteKind(StrEnum):
+    """The things that an import accepts but reports."""
+
+    COLLECTION_CREATED = "collection_created"
+    DEFINITION_KEPT = "definition_kept"
+    LEGACY_NAME = "legacy_name"
+    STALE_MIGRATIONS = "stale_migrations"
+    SCHEMA_PROBLEM = "schema_problem"
+    EXPIRED = "expired"
+    DUPLICATE = "duplicate"
+    WRONG_TYPE = "wrong_type"
+    DELETED_COLLECTION = "deleted_collection"
+    MISSING_DEFINITION = "missing_definition"
+    COMPUTED_DROPPED = "computed_dropped"
+    GUESSED_REFERENCE = "guessed_reference"
+    GUESSED_TYPE = "guessed_type"
+    KEPT_STRING = "kept_string"
+    KEPT_OBJECT = "kept_object"
+    INEXACT_NUMBER = "inexact_number"
+    NOT_METADATA = "not_metadata"
+
+
+class Note(msgspec.Struct):
+    """How often something occurred for a `subject`, such as a field, and the first positions."""
+
+    kind: NoteKind
+    subject: str
+    count: int = 0
+    positions: list[int] = []
+
+
+class Notes:
+    """The notes of one request. `position` is that of the record that is being processed."""
+
+    def __init__(self, earlier: list[Note] | None = None) -> None:
+        self._notes = {(note.kind, note.subject): note for note in earlier or ()}
+        self.position = 0
+
+    def add(self, kind: NoteKind, subject: str = "") -> None:
+        if (kind, subject) not in self._notes:
+            subject = subject[:300] if len(self._notes) < NOTES_MAX else "..."
+            self._notes.setdefault((kind, subject), Note(kind, subject))
+        note = self._notes[kind, subject]
+        note.count += 1
+        if len(note.positions) < EXAMPLES_MAX and self.position not in note.positions:
+            note.positions.append(self.position)
+
+    def all(self) -> list[Note]:
+        return list(self._notes.values())
+
+
+class CollectionShape(msgspec.Struct, frozen=True):
+    """The part of a collection's definition that determines how its records are read.
+
+    `fields` maps each defined field to its type. `is_open` allows other fields.
+    """
+
+    id: int
+    fields: dict[str, str] = {}
+    is_open: bool = True
+    computed: frozenset[str] = frozenset()
+
+
+class SchemaResult(msgspec.Struct, frozen=True):
+    """The number of definitions that were created, and every collection by name and alias."""
+
+    created: int
+    collections: dict[str, CollectionShape]
+    notes: list[Note]
+
+
+class BatchResult(msgspec.Struct):
+    """The outcome of the first `consumed` records. The client sends the rest as another batch.
+
+    - `imported` includes the `repeated` documents, which an earlier request with this batch wrote.
+    - `existing` documents were already in the collection, with the same content.
+    - `expiring` is the number of imported documents with a TTL, and `first_expiry_us` the earliest.
+    - `rejects` has the reason for each rejected position.
+    - `missing_collections` are named by references. If there are any, nothing was consumed, and the
+      client must create them and send the batch again.
+    """
+
+    consumed: int = 0
+    imported: int = 0
+    repeated: int = 0
+    existing: int = 0
+    expired: int = 0
+    expiring: int = 0
+    first_expiry_us: int | None = None
+    rejects: dict[int, str] = {}
+    notes: list[Note] = []
+    missing_collections: list[str] = []
+
+
+class InvalidRecord(Exception):
+    """A record cannot be imported. The message is the reason for the rejects file."""

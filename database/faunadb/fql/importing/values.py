@@ -1,0 +1,372 @@
+"""Conversion of exported JSON values to stored values.
+
+Tagged values carry their types. The other notations do not, or only in part, so the field's
+declared type decides. Where that leaves a choice, the decoder records a note.
+
+    value       simple                      script (JavaScript driver)    csv
+    reference   {"id": "1", "coll": "C"}    {"coll": {"name": "C"}, ...}  the ID
+    time, date  a string                    {"isoString"}, {"dateString"} a string
+    bytes       Base64                      {"0": 0, "1": 1}              Base64
+
+Note: null fields of objects are dropped, because they are never stored.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from faunadb.fql.importing.messages import CollectionShape, InvalidRecord, NoteKind
+from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
+from faunadb.fql.runtime.names import is_legacy_name
+from faunadb.fql.runtime.state import NAMED_COLLECTIONS
+from faunadb.fql.syntax.lexer import as_float
+from faunadb.fql.wire.decorated import NON_FINITE_DOUBLES
+from faunadb.fql.wire.tagged import SCALAR_DECODERS, InvalidValue
+from faunadb.model.field_types import (
+    ANY,
+    AllOf,
+    ArrayOf,
+    Exactly,
+    FieldType,
+    ObjectOf,
+    OneOf,
+    ReferenceTo,
+    Scalar,
+    TupleOf,
+    admits,
+)
+from faunadb.model.schema import USER_COLLECTION_MAX
+from faunadb.model.values import LONG_MAX, LONG_MIN, Ref, Uuid, Value
+
+# No collection ever has this ID, so a reference to it behaves like one into a deleted collection.
+DELETED_COLLECTION_ID = USER_COLLECTION_MAX + 1
+_EXACT_INTEGER_MAX = 2**53  # in JavaScript
+_TIME_OR_DATE = re.compile(r"\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\d(\.\d+)?Z)?", re.ASCII)
+_UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+# `faunadb export` appends underscores if a collection has the name "Deleted".
+_DELETED = re.compile(r"(Collection\.)?Deleted_*")
+_INTEGERS = frozenset({"Int", "Long", "Number"})
+_DOUBLES = frozenset({"Double", "Float", "Number"})
+_BOOLEANS = {"true": True, "false": False}
+
+
+def _decode_long(text: str) -> int:
+    """Return a plain integer, because the stored form does not mark a small Long."""
+    value = SCALAR_DECODERS["@long"](text)
+    assert isinstance(value, int)
+    return int(value)
+
+
+def _decode_uuid(text: str) -> Uuid:
+    if _UUID.fullmatch(text) is None:
+        raise InvalidValue("invalid UUID")
+    return Uuid(bytes.fromhex(text.replace("-", "")))
+
+
+_TAGS: dict[str, Callable[[str], Any]] = {
+    **{tag: decode for tag, decode in SCALAR_DECODERS.items() if tag != "@mod"},
+    "@long": _decode_long,
+    "@uuid": _decode_uuid,
+}
+_TEXT_TYPES = {"Time": "@time", "Date": "@date", "UUID": "@uuid", "Bytes": "@bytes"}
+
+
+def parse_id(value: object) -> int | None:
+    """Return a document ID from a string of digits or an integer, or None if it is neither."""
+    if type(value) is str and value.isascii() and value.isdecimal() and len(value) < 20:
+        value = int(value)
+    return value if type(value) is int and 0 <= value <= LONG_MAX else None
+
+
+class Expected:
+    """A field type, indexed by the kinds of value that it admits."""
+
+    def __init__(self, field_type: FieldType) -> None:
+        self.scalars: set[str] = set()
+        self.literals: set[object] = set()
+        self.collections: set[int] = set()
+        self.arrays: list[tuple[FieldType, list[Expected]]] = []  # one item type, or a tuple's
+        self.objects: list[tuple[FieldType, dict[str, Expected], Expected | None]] = []
+        self._add(field_type)
+        self.is_any = "Any" in self.scalars
+        self.text_types = [name for name in _TEXT_TYPES if name in self.scalars]
+
+    def _add(self, field_type: FieldType) -> None:
+        match field_type:
+            case Scalar(name=name):
+                self.scalars.add(name)
+            case Exactly(value=value):
+                self.literals.add(value)
+            case ReferenceTo(coll=coll):
+                self.collections.add(coll)
+            case ArrayOf(item=item):
+                self.arrays.append((field_type, [Expected(item)]))
+            case TupleOf(items=items):
+                self.arrays.append((field_type, [*map(Expected, items)]))
+            case ObjectOf(fields=fields, rest=rest):
+                members = {name: Expected(member) for name, member in fields.items()}
+                self.objects.append((field_type, members, rest and Expected(rest)))
+            case OneOf(members=parts) | AllOf(members=parts):
+                for part in parts:
+                    self._add(part)
+
+
+UNDECLARED = Expected(ANY)
+
+
+class ValueDecoder:
+    """Decodes the values of one record at a time.
+
+    `find_definition` returns the ID of a definition in a system collection, or None. The caller
+    clears `notes` and `missing_collections`, which collect what the values since then have caused.
+    A `path` argument names the field for those notes, as in `.a.b[]`.
+    """
+
+    def __init__(
+        self,
+        collections: Mapping[str, CollectionShape],
+        find_definition: Callable[[int, str], int | None],
+    ) -> None:
+        self._collections, self._find_definition = collections, find_definition
+        self.notes: list[tuple[NoteKind, str]] = []
+        self.missing_collections: set[str] = set()
+        self.is_script = False
+
+    # ------------------------------------------------------------ the tagged format
+
+    def tagged(self, json: Any, path: str) -> Value:
+        kind = type(json)
+        if kind is dict:
+            if len(json) == 1:
+                ((key, content),) = json.items()
+                decode = _TAGS.get(key)
+                if decode is not None and type(content) is str:
+                    try:
+                        value: Value = decode(content)
+                    except InvalidValue as error:
+                        raise InvalidRecord(f"`{path}`: {error}") from None
+                    return value
+                if key[:1] == "@":
+                    return self._tagged_container(key, content, path)
+            return self.tagged_fields(json, path)
+        if kind is list:
+            inner = f"{path}[]"
+            return [item if type(item) is str else self.tagged(item, inner) for item in json]
+        return _number(json)
+
+    def tagged_fields(self, json: dict[str, Any], path: str) -> dict[str, Value]:
+        return {
+            key: item if type(item) is str else self.tagged(item, f"{path}.{key}")
+            for key, item in json.items()
+            if item is not None
+        }
+
+    def _tagged_container(self, tag: str, content: Any, path: str) -> Value:
+        match tag, content:
+            case "@object", dict():
+                return self.tagged_fields(content, path)
+            case "@ref" | "@doc", {"coll": {"@mod": str(coll)}}:
+                return self._reference(coll, content, path)
+            case "@mod", str():
+                return self._reference("Collection", {"name": content}, path)
+        raise InvalidRecord(f"`{path}`: {tag[:40]} with this content is not a storable value")
+
+    def _reference(self, coll: str, content: Mapping[str, Any], path: str) -> Value:
+        system, name = SYSTEM_BY_NAME.get(coll), content.get("name")
+        if system is not None and system in NAMED_COLLECTIONS and type(name) is str:
+            is_storable = coll in ("Collection", "Function")
+            if is_storable and (found := self._find_definition(system, name)) is not None:
+                return Ref(system, found)
+            self.notes.append((NoteKind.MISSING_DEFINITION, path))
+            return {"name": name, "coll": coll}
+        doc_id = parse_id(content.get("id"))
+        if doc_id is None or system in NAMED_COLLECTIONS:
+            raise InvalidRecord(f"`{path}`: the reference has no valid ID or name")
+        if (shape := self._collections.get(coll)) is not None:
+            return Ref(shape.id, doc_id)
+        if system is not None:
+            return Ref(system, doc_id)
+        if _DELETED.fullmatch(coll):
+            self.notes.append((NoteKind.DELETED_COLLECTION, path))
+        elif is_legacy_name(coll):
+            self.missing_collections.add(coll)
+        else:
+            raise InvalidRecord(f"`{path}`: {coll[:40]!r} is not the name of a collection")
+        return Ref(DELETED_COLLECTION_ID, doc_id)
+
+    # ------------------------------------------------------------ the simple and script formats
+
+    def untagged(self, json: Any, expected: Expected, path: str) -> Value:
+        kind = type(json)
+        if kind is str:
+            return self._string(json, expected, path)
+        if kind is dict:
+            return self._object(json, expected, path)
+        if kind is list:
+            return self._array(json, expected, path)
+        if kind is int:
+            scalars = expected.scalars
+            if not (_DOUBLES.isdisjoint(scalars) or expected.is_any or _INTEGERS & scalars):
+                return as_float(json)
+            if self.is_script and abs(json) > _EXACT_INTEGER_MAX:
+                self.notes.append((NoteKind.INEXACT_NUMBER, path))
+        return _number(json)
+
+    def untagged_fields(
+        self, json: dict[str, Any], members: Mapping[str, Expected], rest: Expected, path: str
+    ) -> dict[str, Value]:
+        return {
+            key: self.untagged(item, members.get(key, rest), f"{path}.{key}")
+            for key, item in json.items()
+            if item is not None
+        }
+
+    def _string(self, text: str, expected: Expected, path: str) -> Value:
+        if self.is_script or text in expected.literals:
+            return text
+        may_be_string = expected.is_any or "String" in expected.scalars
+        for name in expected.text_types:
+            try:
+                value: Value = _TAGS[_TEXT_TYPES[name]](text)
+            except InvalidValue:
+                continue
+            if may_be_string and name == "Bytes":  # Many words are valid Base64.
+                self.notes.append((NoteKind.GUESSED_TYPE, f"{path} as String"))
+                return text
+            if may_be_string:
+                self.notes.append((NoteKind.GUESSED_TYPE, f"{path} as {name}"))
+            return value
+        if expected.is_any and text[4:5] == "-" and _TIME_OR_DATE.fullmatch(text):
+            self.notes.append((NoteKind.KEPT_STRING, path))
+        if not may_be_string and text in NON_FINITE_DOUBLES and _DOUBLES & expected.scalars:
+            return float(text)
+        return text
+
+    def _array(self, json: list[Any], expected: Expected, path: str) -> Value:
+        def decode(types: list[Expected]) -> Value:
+            if len(types) != len(json):
+                types = (types if len(types) == 1 else [UNDECLARED]) * len(json)
+            pairs = zip(json, types, strict=True)
+            return [self.untagged(item, each, f"{path}[]") for item, each in pairs]
+
+        return self._first_admitted(expected.arrays, decode, [UNDECLARED])
+
+    def _object(self, json: dict[str, Any], expected: Expected, path: str) -> Value:
+        special = (self._script_value if self.is_script else self._simple_reference)(
+            json, expected, path
+        )
+        if special is not None:
+            return special
+
+        def decode(members: Mapping[str, Expected], rest: Expected | None) -> Value:
+            return self.untagged_fields(json, members, rest or UNDECLARED, path)
+
+        return self._first_admitted(expected.objects, decode, {}, None)
+
+    def _first_admitted(
+        self, choices: list[Any], decode: Callable[..., Value], *undeclared: Any
+    ) -> Value:
+        """Decode a container as the first member of a union that admits the result."""
+        if len(choices) == 1:
+            return decode(*choices[0][1:])
+        count = len(self.notes)
+        for field_type, *arguments in choices:
+            if admits(field_type, value := decode(*arguments)):
+                return value
+            del self.notes[count:]
+        return decode(*undeclared)
+
+    def _simple_reference(self, json: dict[str, Any], expected: Expected, path: str) -> Value:
+        """Return the reference that an object stands for, or None if it is an ordinary object."""
+        coll = json.get("coll")
+        if len(json) != 2 or type(coll) is not str or not _may_be_reference(expected):
+            return None
+        system, shape = SYSTEM_BY_NAME.get(coll), self._collections.get(coll)
+        if not _identifies_document(json, coll):
+            return None
+        if expected.is_any or expected.objects:
+            if shape is None and system is None and coll != "Deleted":
+                self.notes.append((NoteKind.KEPT_OBJECT, path))
+                return None
+            self.notes.append((NoteKind.GUESSED_REFERENCE, path))
+        return self._reference(coll, json, path)
+
+    def _script_value(self, json: dict[str, Any], expected: Expected, path: str) -> Value:
+        """Return the value of a driver's class that an object stands for, or None."""
+        if expected.objects and not (
+            expected.is_any or expected.collections or expected.text_types
+        ):
+            return None
+        size = len(json)
+        match json:
+            case {"isoString": str(text)} if size == 1:
+                return _parsed("@time", text)
+            case {"dateString": str(text)} if size == 1:
+                return _parsed("@date", text)
+            case {"ref": {"coll": {"name": str()}} as target, "cause": str()} if size == 2:
+                return self._script_value(target, expected, path)
+            case {"coll": {"name": str(coll)} as module} if size == 2 and len(module) == 1:
+                if _identifies_document(json, coll):
+                    return self._reference(coll, json, path)
+        is_declared = "Bytes" in expected.scalars
+        if (is_declared or "0" in json) and _is_byte_array(json):
+            if expected.objects and not json:
+                return None
+            if not is_declared:
+                self.notes.append((NoteKind.GUESSED_TYPE, f"{path} as Bytes"))
+            return bytes(json.values())
+        return None
+
+    # ------------------------------------------------------------ CSV
+
+    def cell(self, text: str, expected: Expected, path: str) -> Value:
+        """Decode a CSV cell. One that does not have the expected type stays a string."""
+        scalars = expected.scalars
+        if expected.is_any or "String" in scalars or text in expected.literals:
+            return self._string(text, expected, path)
+        if "Boolean" in scalars and text.lower() in _BOOLEANS:
+            return _BOOLEANS[text.lower()]
+        if len(expected.collections) == 1 and (doc_id := parse_id(text)) is not None:
+            return Ref(next(iter(expected.collections)), doc_id)
+        if not _INTEGERS.isdisjoint(scalars) and (number := _parsed("@long", text)) is not None:
+            return number
+        if not _DOUBLES.isdisjoint(scalars) and (number := _parsed("@double", text)) is not None:
+            return number
+        if expected.arrays or expected.objects or expected.collections or expected.literals:
+            with suppress(msgspec.DecodeError):
+                return self.untagged(msgspec.json.decode(text), expected, path)
+        return self._string(text, expected, path)
+
+
+def _identifies_document(json: dict[str, Any], coll: str) -> bool:
+    if SYSTEM_BY_NAME.get(coll) in NAMED_COLLECTIONS:
+        return type(json.get("name")) is str
+    return type(json.get("id")) is str and parse_id(json["id"]) is not None
+
+
+def _may_be_reference(expected: Expected) -> bool:
+    return expected.is_any or bool(expected.collections) or "Doc" in expected.scalars
+
+
+def _parsed(tag: str, text: str) -> Value:
+    """Return the value of a tagged scalar, or None if `text` is invalid."""
+    try:
+        value: Value = _TAGS[tag](text)
+    except InvalidValue:
+        return None
+    return value
+
+
+def _number(json: Value) -> Value:
+    """Return a JSON scalar as it is stored. An integer beyond 64 bits becomes a double."""
+    return as_float(json) if type(json) is int and not LONG_MIN <= json <= LONG_MAX else json
+
+
+def _is_byte_array(json: dict[str, Any]) -> bool:
+    return all(
+        key == str(position) and type(item) is int and 0 <= item < 256
+        for position, (key, item) in enumerate(json.items())
+    )

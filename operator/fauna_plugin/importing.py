@@ -1,0 +1,39 @@
+"""`kubectl fauna import`: `faunadb import` through a port forward, with the root secret."""
+
+from contextlib import ExitStack
+from typing import Any
+
+import click
+
+from fauna_plugin.connection import connect
+from fauna_plugin.kubectl import Kubectl, Refused
+from faunadb.cli.connection import Connection, database_option
+from faunadb.cli.importer.command import import_options, run
+from faunadb.cli.importer.errors import ImportFailed
+
+
+@click.command("import")
+@click.argument("name")
+@import_options
+@database_option
+@click.pass_obj
+def import_(kubectl: Kubectl, /, name: str, database: tuple[str, ...], **options: Any) -> None:
+    """Load a Fauna export, or plain CSV or JSON Lines files, into cluster NAME.
+
+    SOURCE is a folder, a file or an object store URL, and is read from this machine. The format is
+    detected. If the import is interrupted, run the same command again to resume it.
+
+    The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
+    1 if the import did not finish.
+    """
+    with ExitStack() as forward:
+
+        def reconnect() -> Connection:
+            """Start another port forward, because each one ends with its pod."""
+            forward.close()
+            try:
+                return forward.enter_context(connect(kubectl, name, database))
+            except Refused as error:
+                raise ImportFailed(str(error)) from error
+
+        run(reconnect(), options, reconnect)
