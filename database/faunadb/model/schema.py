@@ -131,6 +131,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     history_floor_us: int = 0  # History before this time is gone, despite `history_days`.
     migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
     staged: "CollectionDefinition | None" = None
+    document_ttls: bool = True  # If false, the type checker rejects writes to `ttl`.
 
     @cached_property
     def maintained_indexes(self) -> tuple[IndexDefinition, ...]:

@@ -241,6 +241,7 @@ def collection_definition(doc_id: int, data: Fields) -> CollectionDefinition:
             for item in _items(data.get(STEPS))
         ),
         staged=_staged(doc_id, staged, backing) if isinstance(staged, dict) else None,
+        document_ttls=data.get("document_ttls") is not False,
     )
 
 

@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from faunadb.fql.typecheck.library import built_in_global
+from faunadb.fql.typecheck.signatures import DEFINITION_TYPES
 from faunadb.fql.typecheck.static_types import (
     ANY,
     BOOLEAN,
@@ -76,7 +78,9 @@ def _value_type(value: Any, depth: int) -> Type:
         case dict() if depth < DEPTH_MAX and len(value) < SIZE_MAX:
             return record({key: _value_type(item, depth + 1) for key, item in value.items()})
         case ModuleArgument(name=name):
-            return Module(name, is_collection=True)  # The checker resolves the name.
+            found = built_in_global(name.removeprefix("FQL."))
+            return found or Module(name, is_collection=True)
         case DocumentArgument(coll=coll):
-            return Document(coll, Presence.EITHER)
+            name = "Credential" if coll == "Credentials" else DEFINITION_TYPES.get(coll, coll)
+            return Document(name, Presence.EITHER)
     return ANY

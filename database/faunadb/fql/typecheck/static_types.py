@@ -19,6 +19,7 @@ from faunadb.model.values import INT_MAX, INT_MIN
 
 SIZE_MAX = 2000
 DEPTH_MAX = 24
+_CHARS_PER_PART = 64  # Long strings and field names count as several parts.
 _NO_SPAN = (0, 0)
 
 
@@ -136,12 +137,13 @@ NEVER, NULL, BOOLEAN, STRING = map(Scalar, ("Never", "Null", "Boolean", "String"
 NUMBER, INT, LONG, DOUBLE, FLOAT = map(Scalar, ("Number", "Int", "Long", "Double", "Float"))
 ID, TIME, DATE = map(Scalar, ("ID", "Time", "Date"))
 NUMBERS = frozenset({NUMBER, INT, LONG, DOUBLE, FLOAT})
+_TRUE, _FALSE = (Constant(value, BOOLEAN) for value in (True, False))
 _Compound = TypeVar("_Compound", bound=Type)
 
 
 def _measured(compound: _Compound, parts: Sequence[Type | None]) -> _Compound | Unknown:
     present = [part for part in parts if part is not None]
-    size = 1 + sum([part.size for part in present])
+    size = compound.size + sum([part.size for part in present])
     depth = 1 + max([part.depth for part in present], default=0)
     if size > SIZE_MAX or depth > DEPTH_MAX:
         return ANY
@@ -154,7 +156,9 @@ def constant(value: Any) -> Type:
         return NULL
     if type(value) is int:
         return Constant(value, INT if INT_MIN <= value <= INT_MAX else LONG)
-    return Constant(value, {bool: BOOLEAN, str: STRING}.get(type(value), DOUBLE))
+    if type(value) is str:
+        return Constant(value, STRING, size=1 + len(value) // _CHARS_PER_PART)
+    return Constant(value, BOOLEAN if type(value) is bool else DOUBLE)
 
 
 def container(name: str, element: Type) -> Type:
@@ -169,6 +173,7 @@ def record(
     fields: Mapping[str, Type], rest: Type | None = None, defaulted: Iterable[str] = ()
 ) -> Type:
     found = Record(tuple(fields.items()), rest, frozenset(defaulted))
+    found = msgspec.structs.replace(found, size=1 + sum(map(len, fields)) // _CHARS_PER_PART)
     return _measured(found, [*fields.values(), rest])
 
 
@@ -206,7 +211,7 @@ def union(types: Iterable[Type]) -> Type:
             return ANY
         for member in members(one):
             groups.setdefault(_merge_key(member), []).append(member)
-    if constant(value=True) in groups and constant(value=False) in groups:
+    if _TRUE in groups and _FALSE in groups:
         groups[BOOLEAN] = [BOOLEAN]
     kept = [_merged(group) for group in groups.values()]
     kept = [one for one in kept if not isinstance(one, Constant) or widen(one) not in groups]

@@ -35,7 +35,7 @@
 - {text: "P.all()", type: Set<P>}
 - {text: "P.byId(1)!", type: P}
 - {text: "P.all().map(.name).toArray()", type: Array<String>}
-- {text: "P.create({}).other", type: Any}
+- {text: "P.create({ name: 'a' }).other", type: Any}
 - {text: "F(1)", type: String}
 - {text: "abort(1)", type: Never}
 - {text: "let a: String = \"x\"\na", type: String}

@@ -1,0 +1,164 @@
+"""Checks of the arguments that a collection's definition constrains: writes and index lookups."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from faunadb.fql.runtime.documents import RESERVED_FIELDS
+from faunadb.fql.typecheck.compatibility import (
+    Mismatch,
+    Problem,
+    Use,
+    find_field_mismatch,
+    find_mismatch,
+)
+from faunadb.fql.typecheck.members import Members
+from faunadb.fql.typecheck.reporter import Reporter, part_node
+from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
+from faunadb.fql.typecheck.static_types import (
+    ANY,
+    ID,
+    NULL,
+    TIME,
+    Container,
+    Document,
+    Record,
+    Tuple,
+    Type,
+    element_of,
+    members,
+    union,
+    widen_deeply,
+)
+from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
+
+WRITES = {
+    **dict.fromkeys(("create", "createData", "replace", "replaceData"), Use.STORED),
+    **dict.fromkeys(("update", "updateData"), Use.MERGED),
+}
+"""The methods that write a document, and how each uses its argument."""
+
+_RANGE = Record((("from", ANY), ("to", ANY)))
+Argument = tuple[Any, Type]  # An expression and its type.
+
+
+class CollectionCalls:
+    """Checks calls on the collections and documents whose definitions the caller may read."""
+
+    def __init__(self, types: SchemaTypes, finder: Members, reporter: Reporter) -> None:
+        self._types = types
+        self._members = finder
+        self._reporter = reporter
+
+    def check_write(self, coll: CollectionDefinition, method: str, argument: Argument) -> None:
+        """Check the fields that one of `WRITES` receives."""
+        node, given = argument
+        options = [one for one in members(given) if one != NULL]
+        if len(options) != 1 or not isinstance(data := options[0], Record):
+            return
+        fields = dict(data.fields)
+        if not method.endswith("Data"):
+            self._check_metadata(coll, method, node, fields)
+        for found in self._write_mismatches(coll, data, fields, WRITES[method]):
+            self._reporter.mismatch(node, found)
+
+    def _check_metadata(
+        self, coll: CollectionDefinition, method: str, node: Any, fields: dict[str, Type]
+    ) -> None:
+        """Check `id`, `ttl` and the computed fields, and remove them from `fields`."""
+        reporter = self._reporter
+
+        def value(name: str) -> Any:
+            return part_node(node, name) or node
+
+        if method == "create" and "id" in fields:
+            reporter.expect(value("id"), fields.pop("id"), ID)
+        ttl = fields.pop("ttl", NULL)
+        if ttl != NULL and not coll.document_ttls:
+            text = f"Cannot write `ttl`, because collection `{coll.name}` has `document_ttls false`"
+            reporter.error(text, value("ttl").span)
+        elif ttl != NULL:
+            reporter.expect(value("ttl"), ttl, union((TIME, NULL)))
+        self._types.work.charge(len(coll.computed_fields))
+        for field in coll.computed_fields:
+            if fields.pop(field.name, None) is not None:
+                text = f"Cannot write to computed field `{field.name}`"
+                reporter.error(text, value(field.name).span)
+        for name in RESERVED_FIELDS:  # The write itself has a better message for these.
+            fields.pop(name, None)
+
+    def _write_mismatches(
+        self, coll: CollectionDefinition, data: Record, fields: dict[str, Type], use: Use
+    ) -> Iterator[Mismatch]:
+        types = self._types
+        signatures = types.field_signatures(coll)
+        types.work.charge(len(fields))
+        for name, given in fields.items():
+            if name in signatures:
+                found = find_mismatch(types, given, types.stored_type(signatures[name]), use)
+                if found is not None:
+                    yield found._replace(path=(name, *found.path))
+            elif given != NULL and not is_open(coll):
+                types.work.charge(len(signatures))
+                known = Record(tuple((key, ANY) for key in signatures))
+                yield Mismatch(data, known, Problem.EXTRA_FIELD, name)
+        for field in () if use is Use.MERGED else coll.fields:
+            types.work.charge(1)
+            if field.name not in fields and field.default is None:
+                expected = types.stored_type(field.signature)
+                found = find_field_mismatch(types, data, field.name, expected, use)
+                if found is not None:
+                    yield found
+
+    def check_lookup(
+        self, coll: CollectionDefinition, index: IndexDefinition, arguments: Sequence[Argument]
+    ) -> None:
+        """Check the terms and the optional range of an index lookup. Null is always valid."""
+        for path, (node, given) in zip(index.terms, arguments, strict=False):
+            if given != NULL:
+                self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
+        if len(arguments) > len(index.terms):
+            self._check_range(coll, index, *arguments[-1])
+
+    def _check_range(
+        self, coll: CollectionDefinition, index: IndexDefinition, node: Any, given: Type
+    ) -> None:
+        self._reporter.expect(node, given, _RANGE)
+        for end, bound in given.fields if isinstance(given, Record) else ():
+            if end not in ("from", "to"):
+                self._reporter.mismatch(node, Mismatch(given, _RANGE, Problem.EXTRA_FIELD, end))
+                continue
+            if isinstance(bound, Tuple) and len(index.values) > 1:
+                parts = [((end, number), part) for number, part in enumerate(bound.elements)]
+            elif any(element_of(one) is not None for one in members(bound)):
+                continue  # It can be a prefix of the values, or of a value that is an array.
+            else:
+                parts = [((end,), bound)]  # type: ignore[list-item]
+            for value, (path, part) in zip(index.values, parts, strict=False):
+                expected = widen_deeply(self._indexed_type(coll, value.path))
+                if part == NULL or any(_has_other_bounds(one) for one in members(expected)):
+                    continue
+                found = find_mismatch(self._types, part, expected, Use.LOOKED_UP)
+                if found is not None:
+                    self._reporter.mismatch(node, found._replace(path=path))
+
+    def _indexed_type(self, coll: CollectionDefinition, path: Path) -> Type:
+        """Return the type of the values that an index holds for `path`."""
+        found = self._members.path_type(coll, path.parts) or ANY
+        return _flattened(found) if path.mva else found
+
+
+def _has_other_bounds(value: Type) -> bool:
+    """Return whether values of other types are reasonable bounds for values of this type."""
+    return value == ID or isinstance(value, Document | Tuple | Container)
+
+
+def _flattened(type_: Type) -> Type:
+    """Return the type of the elements of nested arrays. Other values are indexed as they are."""
+    parts = []
+    for one in members(type_):
+        element = element_of(one)
+        if element is None:
+            parts.append(one)
+        else:
+            parts += [element, _flattened(element)]
+    return union(parts)

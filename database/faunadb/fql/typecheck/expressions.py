@@ -1,0 +1,597 @@
+"""Type inference for expressions.
+
+Types are inferred bottom-up. A lambda that is passed to a function gets the types of its parameters
+from the function's signature. An unknown type is `Any`, which never causes an error.
+
+An operation on a union is an error only if it fails for every member other than null. Tests such as
+`x != null` and `x isa String` therefore need not narrow a type. They matter only if the type
+already decides the test: the variable becomes `Any`, because it is used in code that cannot run.
+
+Note: expressions that are nested more than `NESTING_MAX` deep are not checked.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, Span
+from faunadb.fql.typecheck.collection_calls import WRITES, CollectionCalls
+from faunadb.fql.typecheck.compatibility import Mismatch, Use, error_text, find_mismatch
+from faunadb.fql.typecheck.library import (
+    Bindings,
+    bind_variables,
+    built_in_global,
+    substitute,
+    variables_in,
+)
+from faunadb.fql.typecheck.members import Member, Members
+from faunadb.fql.typecheck.reporter import Reporter
+from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.signatures import COMPARISONS, MODULES
+from faunadb.fql.typecheck.static_types import (
+    ANY,
+    BOOLEAN,
+    DATE,
+    NEVER,
+    NULL,
+    NUMBER,
+    STRING,
+    TIME,
+    Constant,
+    Container,
+    Document,
+    Function,
+    Module,
+    Overloads,
+    Record,
+    Tuple,
+    Type,
+    Union,
+    Unknown,
+    constant,
+    container,
+    element_of,
+    function,
+    members,
+    record,
+    tuple_of,
+    type_text,
+    union,
+    widen,
+    widen_deeply,
+    without_null,
+)
+from faunadb.model.schema import CollectionDefinition, ComputedField, FunctionDefinition
+
+NESTING_MAX = 64
+Names = dict[str, Type]
+AnyLambda = nodes.Lambda | nodes.ShortLambda
+_THIS = "this'"
+_SELF_REFERENCE = Unknown("itself")  # A function's name inside its own `let`.
+_IF_WITHOUT_ELSE = Unknown("Null")  # Fauna reports the type Null, but it can have a value.
+_LOWERCASE_TYPE_NAMES = {
+    name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
+}
+_ADDABLE = union((NUMBER, STRING))
+_INSTANT = union((TIME, DATE))
+
+
+class Inference:
+    """Infers the types of the expressions in one text, and reports its errors to `reporter`."""
+
+    def __init__(
+        self, types: SchemaTypes, placeholders: Sequence[Type] = (), nesting: int = 0
+    ) -> None:
+        self.types = types
+        self.placeholders = placeholders
+        self.nesting = nesting
+        self.reporter = Reporter(types)
+        self.members = Members(types, self._computed_type)
+        self.calls = _Calls(self)
+
+    def infer(self, node: Any, names: Names) -> Type:
+        """Return the type of the expression `node`, given the types of the variables in scope."""
+        if self.nesting >= NESTING_MAX:
+            return ANY
+        self.nesting += 1
+        found = _RULES[type(node)](self, node, names)
+        self.nesting -= 1
+        self.types.work.charge(1 + found.size // 4)
+        return found
+
+    def infer_conditional(self, node: Any, names: Names) -> Type:
+        """Infer the type of code that a condition may skip, or whose absence is tested."""
+        self.reporter.conditions += 1
+        found = self.infer(node, names)
+        self.reporter.conditions -= 1
+        return found
+
+    def expect(self, node: Any, expected: Type, names: Names) -> None:
+        """Infer the type of `node`, and report an error unless it can be `expected`."""
+        self.reporter.expect(node, self.infer(node, names), expected)
+
+    def inner_scope(self, names: Names) -> Names:
+        self.types.work.charge(len(names) // 64)
+        return dict(names)
+
+    def lambda_(
+        self, node: AnyLambda, names: Names, signature: Function | None = None
+    ) -> tuple[Type, Type]:
+        """Return the types of a lambda and of its body. `signature` supplies its parameters."""
+        signature = signature or Function((), None, ANY)
+        own, variadic = [_THIS], None
+        if isinstance(node, nodes.Lambda):
+            own, variadic = [parameter.name for parameter in node.parameters], node.variadic
+        parameters = [signature.parameter(position) for position in range(len(own))]
+        inner = self.inner_scope(names)
+        inner.update(zip(own, parameters, strict=True))
+        if variadic is not None:
+            is_known = signature.variadic is not None and len(signature.parameters) == len(own)
+            inner[variadic.name] = container(
+                "Array", signature.parameter(len(own)) if is_known else ANY
+            )
+        result = self.infer(node.body, inner)
+        return function(parameters, None if variadic is None else ANY, result), result
+
+    def annotation(self, node: nodes.Type, *, has_variables: bool = False) -> Type:
+        """Convert a written type and report its unknown names.
+
+        With `has_variables`, an unknown name of one letter is a type variable.
+        """
+
+        def report(named: nodes.TypeName) -> None:
+            name, span = named.name, named.span
+            if name in _LOWERCASE_TYPE_NAMES:
+                text = f"Unknown type `{name}`. Did you mean `{_LOWERCASE_TYPE_NAMES[name]}`?"
+                self.reporter.warnings.append(Diagnostic(text, span))
+            elif len(name) > 1 or not has_variables:
+                hints = self.reporter.suggestion(name, span, self.global_names)
+                self.reporter.error(f"Unknown type `{name}`", span, *hints)
+
+        return self.types.written_type(node, report)
+
+    # ------------------------------------------------------------ the schema
+
+    def global_type(self, name: str) -> Type | None:
+        """Return the type of a global name, or None if it does not exist."""
+        found = built_in_global(name)
+        if found is not None:
+            return found
+        if self.types.collection(name) is not None:
+            return Module(name, is_collection=True)
+        definition = self.types.function(name)
+        return None if definition is None else self._function_type(definition)
+
+    def global_names(self) -> list[str]:
+        """Return the global names that the caller may know."""
+        return [*MODULES] if self.types.is_opaque else [*self.types.schema.names, *MODULES]
+
+    def _function_type(self, definition: FunctionDefinition) -> Type:
+        if self.types.is_opaque:
+            return ANY
+        if definition.signature is None:
+            return self._inferred((definition.id, ""), definition.body, None)
+        declared = self.types.stored_type(definition.signature)
+        return declared if isinstance(declared, Function | Overloads) else ANY
+
+    def _computed_type(self, coll: CollectionDefinition, field: ComputedField) -> Type:
+        if field.signature is not None:
+            return self.types.stored_type(field.signature)
+        signature = Function((Document(coll.name),), None, ANY)
+        found = self._inferred((coll.id, field.name), field.body, signature)
+        return found.result if isinstance(found, Function) else ANY
+
+    def _inferred(self, key: tuple[int, str], body: str, signature: Function | None) -> Type:
+        """Infer the type of stored code without reporting its errors. A recursive use is `Any`.
+
+        Constants are widened, so that the type does not reveal values from the code.
+        """
+        inferred = self.types.inferred
+        if key not in inferred:
+            if self.nesting >= NESTING_MAX // 2:
+                return ANY
+            inferred[key] = ANY
+            inner = Inference(self.types, nesting=self.nesting + 1)
+            found, _ = inner.lambda_(self.types.parsed_lambda(body), {}, signature)
+            inferred[key] = widen_deeply(found)
+        return inferred[key]
+
+
+# ---------------------------------------------------------------- names and control flow
+
+
+def _variable(inference: Inference, node: nodes.Variable, names: Names) -> Type:
+    name, reporter = node.name, inference.reporter
+    found = names.get(name) or inference.global_type(name)
+    if found is _SELF_REFERENCE:
+        return reporter.error(f"Recursively defined `{name}` needs explicit type.", node.span)
+    if found is not None:
+        return found if name in names else substitute(found, {})
+    hints = reporter.suggestion(name, node.span, lambda: [*names, *inference.global_names()])
+    return reporter.error(f"Unbound variable `{name}`", node.span, *hints)
+
+
+def _block(inference: Inference, node: nodes.Block, names: Names) -> Type:
+    names = inference.inner_scope(names)
+    found: Type = ANY
+    for statement in node.statements:
+        if not isinstance(statement, nodes.Let):
+            found = inference.infer(statement, names)
+            continue
+        name = statement.name
+        is_new = name not in names and name not in inference.types.schema.names
+        if isinstance(statement.value, nodes.Lambda) and is_new and not built_in_global(name):
+            names[name] = _SELF_REFERENCE
+        names[name] = _let(inference, statement, names)
+    return found
+
+
+def _let(inference: Inference, node: nodes.Let, names: Names) -> Type:
+    """Return the type of a `let` variable, and check its value against its annotation."""
+    if node.type is None or (isinstance(node.type, nodes.TypeName) and node.type.name == "_"):
+        return inference.infer(node.value, names)
+    declared = inference.annotation(node.type)
+    if isinstance(declared, Function) and isinstance(node.value, nodes.Lambda):
+        found, _ = inference.lambda_(node.value, names, declared)
+    else:
+        found = inference.infer(node.value, names)
+    mismatch = find_mismatch(inference.types, found, declared, Use.PASSED)
+    if mismatch is not None:
+        cause = Hint(mismatch.message, node.value.span, kind=HintKind.CAUSE)
+        text = f"Type `{type_text(found)}` is not a subtype of `{type_text(declared)}`"
+        inference.reporter.error(text, node.name_span, cause)
+    return declared
+
+
+def _if(inference: Inference, node: nodes.If, names: Names) -> Type:
+    inference.expect(node.condition, BOOLEAN, names)
+    then = inference.infer_conditional(node.then, names)
+    if node.otherwise is None:
+        return _IF_WITHOUT_ELSE
+    otherwise = inference.infer_conditional(node.otherwise, names)
+    inference.reporter.branches[id(node)] = then, otherwise
+    return union((then, otherwise))
+
+
+def _at(inference: Inference, node: nodes.At, names: Names) -> Type:
+    """Infer the type of `at`. Past versions are migrated, so they have today's types."""
+    found = inference.infer(node.time, names)
+    if find_mismatch(inference.types, found, _INSTANT, Use.PASSED) is not None:
+        inference.reporter.mismatch(node.time, Mismatch(found, TIME))
+    return inference.infer(node.body, names)
+
+
+# ---------------------------------------------------------------- literals and operators
+
+
+def _template(inference: Inference, node: nodes.Template, names: Names) -> Type:
+    for part in node.parts:
+        if not isinstance(part, str):
+            inference.infer(part, names)
+    return STRING
+
+
+def _object(inference: Inference, node: nodes.Object, names: Names) -> Type:
+    return record({entry.key: inference.infer(entry.value, names) for entry in node.entries})
+
+
+def _sequence(inference: Inference, node: nodes.Array | nodes.Tuple, names: Names) -> Type:
+    parts = [inference.infer(element, names) for element in node.elements]
+    return parts[0] if isinstance(node, nodes.Tuple) and len(parts) == 1 else tuple_of(parts)
+
+
+def _logical(inference: Inference, node: nodes.Logical, names: Names) -> Type:
+    if node.operator == "??":
+        *first, last = [inference.infer_conditional(operand, names) for operand in node.operands]
+        return union((*map(without_null, first), last))
+    inference.expect(node.operands[0], BOOLEAN, names)
+    inference.reporter.conditions += 1
+    for operand in node.operands[1:]:
+        inference.expect(operand, BOOLEAN, names)
+    inference.reporter.conditions -= 1
+    return BOOLEAN
+
+
+def _binary(inference: Inference, node: nodes.Binary, names: Names) -> Type:
+    if node.operator == "isa" or node.operator in COMPARISONS:
+        _test(inference, node, names)
+        return BOOLEAN
+    left, right = inference.infer(node.left, names), inference.infer(node.right, names)
+    kinds = {widen(one) for one in members(left)} - {NULL}
+    inference.reporter.expect(node.left, left, _ADDABLE if node.operator == "+" else NUMBER)
+    if node.operator == "+" and kinds != {NUMBER}:
+        return STRING if kinds == {STRING} else ANY
+    inference.reporter.expect(node.right, right, NUMBER)
+    return NUMBER
+
+
+def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
+    """Check the operands of a comparison or of `isa`."""
+    is_isa = node.operator == "isa"
+    for operand, other in ((node.left, node.right), (node.right, node.left)):
+        if is_isa and operand is node.left:
+            is_decided = not isinstance(inference.infer(operand, names), Union | Unknown)
+        elif isinstance(other, nodes.Literal) and other.value is None:
+            is_decided = inference.infer_conditional(operand, names) == NULL
+        else:
+            inference.infer(operand, names)
+            is_decided = False
+        if is_decided and (name := _root_variable(operand)) in names:
+            names[name] = ANY
+
+
+def _root_variable(node: Any) -> str:
+    """Return the variable at the start of a path such as `a.b[0]`, or ""."""
+    while True:
+        match node:
+            case nodes.Chain(base=inner) | nodes.Tuple(elements=(inner,)):
+                node = inner
+            case nodes.Variable(name=name):
+                return name
+            case _:
+                return _THIS if isinstance(node, nodes.This) else ""
+
+
+def _unary(inference: Inference, node: nodes.Unary, names: Names) -> Type:
+    expected = BOOLEAN if node.operator == "!" else NUMBER
+    inference.expect(node.operand, expected, names)
+    return expected
+
+
+def _project(inference: Inference, node: nodes.Project, names: Names) -> Type:
+    base = inference.infer(node.base, names)
+    given = without_null(base)
+    element = element_of(given)
+    this = given if element is None else element
+    is_known = all(isinstance(one, Record | Document) for one in members(without_null(this)))
+    inner = inference.inner_scope(names)
+    inner[_THIS] = this if is_known else ANY
+    found = record({entry.key: inference.infer(entry.value, inner) for entry in node.entries})
+    if element is not None:
+        found = container(given.name if isinstance(given, Container) else "Array", found)
+    elif not is_known:
+        return ANY  # A scalar passes through unchanged.
+    return found if given == base else union((found, NULL))
+
+
+# ---------------------------------------------------------------- chains
+
+
+def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
+    base = node.base
+    if isinstance(base, nodes.Variable) and base.name not in names:
+        # The type variables of a global function such as `dbg` are bound by its call.
+        generic = built_in_global(base.name) if isinstance(node.links[0], nodes.Call) else None
+        type_ = generic or inference.infer(base, names)
+    else:
+        type_ = inference.infer(base, names)
+    optional, end = False, base.span[1]
+    for link in node.links:
+        inference.types.work.charge(1 + type_.size // 4)
+        if isinstance(link, nodes.Bang):
+            type_, optional = without_null(type_), False
+            continue
+        if link.optional:
+            # Unlike `without_null`, this keeps a missing document, which still has an `id`.
+            type_, optional = union([one for one in members(type_) if one != NULL]), True
+        type_ = _link(inference, type_, link, names, end)
+        end = link.span[1]
+    return union((type_, NULL)) if optional else type_
+
+
+def _link(inference: Inference, receiver: Type, link: Any, names: Names, end: int) -> Type:
+    calls = inference.calls
+    if isinstance(link, nodes.Index):
+        return _index(inference, receiver, link, names)
+    if isinstance(link, nodes.Call):
+        return calls.call(Member(receiver), link, names)
+    if isinstance(link, nodes.Field):
+        return _value_of(_member(inference, receiver, link.name, link.span, end))
+    if link.call_optional:
+        member = inference.members.find(receiver, link.name)
+        if member is None or member.type == NULL:
+            member = Member(ANY)
+        return union((calls.call(member, link, names), NULL))
+    found = calls.call(_member(inference, receiver, link.name, link.name_span, end), link, names)
+    if link.name in WRITES and Document("CollectionDef") in members(without_null(receiver)):
+        inference.members.schema_may_change = True
+    return found
+
+
+def _member(inference: Inference, receiver: Type, name: str, span: Span, end: int) -> Member:
+    """Return a member, or report that it does not exist. `end` is where the receiver ends."""
+    found = inference.members.find(receiver, name)
+    if found is not None:
+        return found
+    if receiver == NULL:
+        hints: tuple[Hint, ...] = (
+            Hint("Use the ! or ?. operator to handle the null case", (end, end), "!"),
+        )
+    else:
+        hints = inference.reporter.suggestion(name, span, lambda: inference.members.names(receiver))
+    text = f"Type `{error_text(receiver)}` does not have field `{name}`"
+    return Member(inference.reporter.error(text, span, *hints))
+
+
+def _value_of(member: Member) -> Type:
+    return substitute(member.type, {} if member.element is None else {"A": member.element})
+
+
+def _index(inference: Inference, receiver: Type, link: nodes.Index, names: Names) -> Type:
+    """Return the type of `receiver[key]`. Only a key that is written out must exist."""
+    keys = [inference.infer(argument, names) for argument in link.arguments]
+    options = [widen(one) for one in members(receiver) if one != NULL]
+    if len(keys) != 1 or any(isinstance(one, Unknown) or one == NEVER for one in options):
+        return ANY
+    (key,), (node,) = keys, link.arguments
+    by_name = [one for one in options if isinstance(one, Record | Document | Module)]
+    by_position = [
+        one for one in options if one not in by_name and inference.members.find(one, "[]")
+    ]
+    if not by_name and not by_position:
+        text = f"Type `{error_text(receiver)}` cannot be accessed with `[]`"
+        return inference.reporter.error(text, link.span)
+    expected = [kind for kind, group in ((STRING, by_name), (NUMBER, by_position)) if group]
+    inference.reporter.expect(node, key, union(expected))
+    if by_name:
+        if by_position or not isinstance(key, Constant) or not isinstance(key.value, str):
+            return ANY
+        if isinstance(node, nodes.Literal):
+            return _value_of(_member(inference, receiver, key.value, node.span, link.span[0]))
+        return _value_of(inference.members.find(receiver, key.value) or Member(ANY))
+    match by_position, key:
+        case [Tuple(elements=parts)], Constant(value=int(position)) if 0 <= position < len(parts):
+            return parts[position]
+    return union([element_of(one) or STRING for one in by_position])
+
+
+class _Calls:
+    """Checks the arguments of calls and infers their results."""
+
+    def __init__(self, inference: Inference) -> None:
+        self._inference = inference
+        self._reporter = inference.reporter
+        self._collections = CollectionCalls(inference.types, inference.members, inference.reporter)
+
+    def call(self, callee: Member, link: nodes.Call | nodes.Method, names: Names) -> Type:
+        """Return the result type of a call, and report the errors in its arguments."""
+        arguments = link.arguments
+        signatures = self._signatures(callee.type, link.span)
+        candidates = [one for one in signatures if one.accepts(len(arguments))]
+        if len(candidates) != 1:
+            given = [self._inference.infer(argument, names) for argument in arguments]
+            if candidates:
+                return self._overloaded(candidates, link, given)
+            if signatures:
+                self._wrong_arity(signatures, len(arguments), link.span)
+            return NEVER if callee.type == NEVER else ANY
+        (signature,) = candidates
+        bound: Bindings = {} if callee.element is None else {"A": callee.element}
+        name = link.name if isinstance(link, nodes.Method) else ""
+        if name == "order" and callee.element is not None:
+            given = [self._ordering(argument, callee.element, names) for argument in arguments]
+        else:
+            given = [
+                self._argument(argument, signature.parameter(position), bound, names)
+                for position, argument in enumerate(arguments)
+            ]
+        if callee.coll is not None and not self._inference.types.is_opaque:
+            typed = list(zip(arguments, given, strict=True))
+            if callee.index is not None:
+                self._collections.check_lookup(callee.coll, callee.index, typed)
+            elif name in WRITES:
+                self._collections.check_write(callee.coll, name, typed[0])
+        return substitute(signature.result, bound)
+
+    def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
+        """Return the signatures of a callee, or none if they are unknown or it is not callable."""
+        options = [one for one in members(callee) if one != NULL]
+        if any(isinstance(one, Unknown) or one == NEVER for one in options):
+            return ()
+        if len(options) == 1 and isinstance(options[0], Module):
+            constructor = self._inference.members.find(options[0], "()")
+            options = [] if constructor is None else [constructor.type]
+        match options:
+            case [Function() as signature]:
+                return (signature,)
+            case [Overloads(signatures=signatures)]:
+                return signatures
+        if not any(isinstance(one, Function | Overloads | Module | Unknown) for one in options):
+            self._reporter.error(f"Type `{error_text(callee)}` cannot be used as a function", span)
+        return ()
+
+    def _wrong_arity(self, signatures: Sequence[Function], given: int, span: Span) -> None:
+        counts = sorted({len(signature.parameters) for signature in signatures})
+        problem = "called with too many" if given > counts[-1] else "not called with enough"
+        expected = " or ".join(map(str, counts))
+        text = f"Function was {problem} arguments. Expected {expected}, received {given}"
+        self._reporter.error(text, span)
+
+    def _overloaded(
+        self, candidates: Sequence[Function], link: nodes.Call | nodes.Method, given: Sequence[Type]
+    ) -> Type:
+        """Return the result of a call for which several signatures have the right length."""
+        types = self._inference.types
+        results = [
+            substitute(signature.result, {})
+            for signature in candidates
+            if not any(
+                find_mismatch(types, one, substitute(signature.parameter(position), {}), Use.PASSED)
+                for position, one in enumerate(given)
+            )
+        ]
+        if results:
+            return union(results)
+        text = f"No signature of the function accepts ({', '.join(map(error_text, given))})"
+        return self._reporter.error(text, link.span)
+
+    def _argument(self, node: Any, expected: Type, bound: Bindings, names: Names) -> Type:
+        """Check an argument, and add the type variables that it determines to `bound`."""
+        if isinstance(expected, Function) and isinstance(node, AnyLambda):
+            return self._callback(node, expected, bound, names)
+        found = self._inference.infer(node, names)
+        self._reporter.expect(node, found, substitute(expected, {}))
+        bind_variables(expected, found, bound)
+        return found
+
+    def _callback(self, node: AnyLambda, expected: Function, bound: Bindings, names: Names) -> Type:
+        """Check a lambda that is passed as an argument.
+
+        A reducer receives its own results. It is checked again until the type of its accumulator
+        is stable, and in the end with `Any`.
+        """
+        reporter = self._reporter
+        inputs = {name for parameter in expected.parameters for name in variables_in(parameter)}
+        fed_back = inputs & variables_in(expected.result)
+        errors, warnings = len(reporter.errors), len(reporter.warnings)
+        for attempt in range(3):
+            for name in fed_back:
+                bound[name] = widen_deeply(bound.get(name, ANY)) if attempt < 2 else ANY
+            assumed = dict(bound)
+            parameters = tuple([substitute(one, bound) for one in expected.parameters])
+            signature = Function(parameters, expected.variadic, ANY)
+            del reporter.errors[errors:], reporter.warnings[warnings:]
+            found, result = self._inference.lambda_(node, names, signature)
+            bind_variables(expected.result, result, bound)
+            if all(widen_deeply(bound[name]) == assumed[name] for name in fed_back):
+                break
+        count = len(expected.parameters)
+        if isinstance(found, Function) and expected.variadic is None and not found.accepts(count):
+            text = f"Expected a function with {count} parameter{'s' * (count != 1)}"
+            reporter.error(f"{text}, but it has {len(found.parameters)}", node.span)
+        reporter.expect(node.body, result, substitute(expected.result, {}))
+        return found
+
+    def _ordering(self, node: Any, element: Type, names: Names) -> Type:
+        """Check an argument of `order`: an accessor, which may be wrapped in `asc` or `desc`."""
+        match node:
+            case nodes.Chain(
+                base=nodes.Variable(name="asc" | "desc" as wrapper),
+                links=(nodes.Call(arguments=(accessor,)),),
+            ) if wrapper not in names:
+                node = accessor
+        if not isinstance(node, AnyLambda):
+            return self._inference.infer(node, names)
+        return self._callback(node, Function((element,), None, ANY), {}, names)
+
+
+_RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {
+    nodes.Literal: lambda _, node, __: constant(node.value),
+    nodes.Template: _template,
+    nodes.Array: _sequence,
+    nodes.Tuple: _sequence,
+    nodes.Object: _object,
+    nodes.Variable: _variable,
+    nodes.This: lambda _, __, names: names.get(_THIS, ANY),
+    nodes.Placeholder: lambda inference, node, _: inference.placeholders[node.index],
+    nodes.Block: _block,
+    nodes.If: _if,
+    nodes.At: _at,
+    nodes.Lambda: lambda inference, node, names: inference.lambda_(node, names)[0],
+    nodes.ShortLambda: lambda inference, node, names: inference.lambda_(node, names)[0],
+    nodes.Chain: _chain,
+    nodes.Unary: _unary,
+    nodes.Binary: _binary,
+    nodes.Logical: _logical,
+    nodes.Project: _project,
+}

@@ -1,0 +1,110 @@
+"""Collection of the type errors of one text, with their locations and hints."""
+
+import difflib
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import Any, NamedTuple
+
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
+from faunadb.fql.typecheck.compatibility import Mismatch, Problem, Use, find_mismatch
+from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.static_types import ANY, Record, Type
+
+_SUGGESTED_ERRORS_MAX = 8
+_CANDIDATES_MAX = 256
+_NAME_CHARS_MAX = 48
+
+
+class TypeProblem(NamedTuple):
+    """A type error. `is_conditional` is true in code that a condition may skip."""
+
+    diagnostic: Diagnostic
+    is_conditional: bool
+
+
+class Reporter:
+    """Records errors and warnings. `conditions` counts the conditions around the current code."""
+
+    def __init__(self, types: SchemaTypes) -> None:
+        self._types = types
+        self.errors: list[TypeProblem] = []
+        self.warnings: list[Diagnostic] = []
+        self.conditions = 0
+        # The types of both branches of each `if`, by the `id()` of its node.
+        self.branches: dict[int, tuple[Type, Type]] = {}
+
+    def error(self, message: str, span: Span, *hints: Hint) -> Type:
+        """Record an error and return `Any`, so that checking can continue."""
+        self.errors.append(TypeProblem(Diagnostic(message, span, hints=hints), self.conditions > 0))
+        self._types.work.charge(4 + len(message) // 4)
+        return ANY
+
+    def suggestion(
+        self, name: str, span: Span, candidates: Callable[[], Iterable[str]]
+    ) -> tuple[Hint, ...]:
+        """Return a hint with the candidate that `name` may be a misspelling of, or no hint."""
+        if len(self.errors) >= _SUGGESTED_ERRORS_MAX or len(name) > _NAME_CHARS_MAX:
+            return ()
+        best, best_ratio = "", 0.7
+        matcher = difflib.SequenceMatcher(b=name.lower())
+        for candidate in islice(candidates(), _CANDIDATES_MAX):
+            self._types.work.charge(8)
+            matcher.set_seq1(candidate[: 2 * _NAME_CHARS_MAX].lower())
+            if matcher.quick_ratio() > best_ratio and (ratio := matcher.ratio()) > best_ratio:
+                best, best_ratio = candidate, ratio
+        return (Hint(f"Did you mean `{best}`?", span),) if best else ()
+
+    def expect(self, node: Any, given: Type, expected: Type, use: Use = Use.PASSED) -> None:
+        """Report an error unless `node`, which has the type `given`, can be used as `expected`.
+
+        Each branch of an `if` must fit on its own.
+        """
+        if expected == ANY:
+            return
+        node = _result_node(node)
+        if isinstance(node, nodes.If) and id(node) in self.branches:
+            then, otherwise = self.branches[id(node)]
+            self.conditions += 1
+            self.expect(node.then, then, expected, use)
+            self.expect(node.otherwise, otherwise, expected, use)
+            self.conditions -= 1
+            return
+        found = find_mismatch(self._types, given, expected, use)
+        if found is not None:
+            self.mismatch(node, found)
+
+    def mismatch(self, node: Any, found: Mismatch) -> None:
+        """Report a mismatch in the value of `node`, at the part concerned if it is written out."""
+        span, hints = node.span, tuple[Hint, ...]()
+        is_extra = found.problem is Problem.EXTRA_FIELD
+        for part in (*found.path, found.field) if is_extra else found.path:
+            inner = part_node(node, part)
+            if inner is None:
+                path = "".join(f"[{p}]" if isinstance(p, int) else f".{p}" for p in found.path)
+                hints = (Hint(f"The value is at `{path}`.", span),) if path else ()
+                break
+            node, span = inner, inner.span
+        if is_extra and isinstance(expected := found.expected, Record):
+            hints += self.suggestion(found.field, span, lambda: dict(expected.fields))
+        self.error(found.message, span, *hints)
+
+
+def _result_node(node: Any) -> Any:
+    """Return the expression that yields the value of a block or of parentheses."""
+    while True:
+        match node:
+            case nodes.Block(statements=(*_, last)) | nodes.Tuple(elements=(last,)):
+                node = last
+            case _:
+                return node
+
+
+def part_node(node: Any, part: str | int) -> Any:
+    """Return the expression of a field or element of a literal, or None if it is not written."""
+    match _result_node(node), part:
+        case nodes.Object(entries=entries), str():
+            return next((entry.value for entry in reversed(entries) if entry.key == part), None)
+        case nodes.Array(elements=elements), int(position) if position < len(elements):
+            return elements[position]
+    return None
