@@ -31,7 +31,7 @@ MUTATIONS = (
     Mutation(
         name="deleting a parent database does not conflict with a write in its child",
         file="store/transaction.py",
-        old="            buffer=self._buffer.for_database(number),\n",
+        old="            buffer=buffer or self._buffer.for_database(number),\n",
         new="",
         test=f"{STORE}::test_query_conflicts_only_with_its_database_and_ancestor_definitions",
     ),

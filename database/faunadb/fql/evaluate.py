@@ -35,6 +35,7 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
+from faunadb.fql.typecheck.schema_changes import check_schema_types
 from faunadb.fql.wire.result import IdResult, Result
 from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
 from faunadb.model.schema import SystemCollection
@@ -131,6 +132,7 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
     """Validate the rules that span definitions, and locate errors at the last definition write."""
     try:
         check_schema(rt)
+        check_schema_types(rt)
     except QueryError as error:
         error.source, error.span = rt.definition_site or (error.source, span)
         raise

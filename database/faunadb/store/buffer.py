@@ -101,6 +101,10 @@ class Buffer:
         """
         assert not self.own, "a query can write to only one database"
         self._points.discard(keys.schema_prefix(self.scope))
+        return self.sharing_reads(scope)
+
+    def sharing_reads(self, scope: int) -> "Buffer":
+        """Return a buffer for another database that records its reads in this read set."""
         read_state = self._points, self._spans, self.valid_before
         return Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
 

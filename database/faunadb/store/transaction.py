@@ -138,6 +138,11 @@ class QueryView:
             return self._enter(entry.id, (*self.ancestors, definition))
         return None
 
+    def inspect(self, child: Document) -> "QueryView":
+        """Return a view for reading a child database while the query stays in this one."""
+        buffer = self._buffer.sharing_reads(child.id)
+        return self._enter(child.id, (*self.ancestors, child), buffer)
+
     def at(self, ts: int) -> "QueryView":
         """Return a view of this database at `ts` microseconds that uses the current schema."""
         return QueryView(
@@ -193,7 +198,9 @@ class QueryView:
         view.bytes_read += saved.bytes_read
         return view
 
-    def _enter(self, number: int, ancestors: tuple[Document, ...]) -> "QueryView":
+    def _enter(
+        self, number: int, ancestors: tuple[Document, ...], buffer: Buffer | None = None
+    ) -> "QueryView":
         assert self._schema_of is not None, "entering another database requires schema_of"
         return QueryView(
             self._buffer.reader,
@@ -204,7 +211,7 @@ class QueryView:
             schema_of=self._schema_of,
             complete_through_us=self._complete_through_us,
             ancestors=ancestors,
-            buffer=self._buffer.for_database(number),
+            buffer=buffer or self._buffer.for_database(number),
         )
 
     # ------------------------------------------------------------ reading

@@ -43,11 +43,13 @@ class EngineStore:
         *,
         commit: bool = True,
         form: str = "simple",
+        typecheck: bool = False,
         **arguments: Any,
     ) -> dict[str, Any]:
         """Return the status, data or error, summary and statistics of a query."""
         body = json.dumps({"query": text, "arguments": arguments}).encode()
-        return self._execute(Query(body, form, caller_of(who), hints=True), commit=commit)
+        query = Query(body, form, caller_of(who), hints=True, typecheck=typecheck)
+        return self._execute(query, commit=commit)
 
     def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:
         """Return the data of a query that succeeds."""

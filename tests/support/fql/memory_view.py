@@ -170,6 +170,9 @@ class MemoryView:
     def child(self, name: str) -> "MemoryView | None":
         return None
 
+    def inspect(self, child: Document) -> "MemoryView":
+        return MemoryDatabase().view()  # A child database has no contents in this store.
+
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         document = self._find((coll, doc_id), at)
         now = self._ts if at is None else at

@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from faunadb.errors import QueryError
 from faunadb.fql.catalog.validate_schema import SchemaError, find_schema_errors
 from faunadb.fql.fsl.files import (
+    Files,
     InvalidSchemaFiles,
     ParsedSchema,
     current_files,
@@ -21,7 +22,7 @@ from faunadb.fql.fsl.files import (
     without_access_rules,
 )
 from faunadb.fql.fsl.nodes import Collection, DefinedField, Item
-from faunadb.fql.runtime.state import SERVER_ROLES, Runtime
+from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import Diagnostic
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
@@ -41,17 +42,22 @@ def check_schema(rt: Runtime) -> None:
     run_deferred_checks(rt)
     errors = find_schema_errors(rt)
     if errors:
-        # Locating the errors prints and parses every definition. Validation has just read them.
-        rt.charge(rt.view.bytes_read // 4)
-        # The excerpts show only definitions that the caller can read.
-        files = current_files(rt) if rt.caller.role in SERVER_ROLES else {}
-        if rt.caller.role != "admin":
-            files = without_access_rules(files)
-        lines = [
-            f"    {line}" for line in render_errors(errors, parse_files(files), files).split("\n")
-        ]
-        text = "\n".join(["Invalid database schema update.", *lines])
-        raise QueryError("invalid_schema", text)
+        files = visible_files(rt)
+        raise invalid_update(render_errors(errors, parse_files(files), files))
+
+
+def visible_files(rt: Runtime) -> Files:
+    """Return the current schema files without the definitions that the caller cannot read."""
+    # Locating the errors prints and parses every definition. Validation has just read them.
+    rt.charge(rt.view.bytes_read // 4)
+    files = current_files(rt) if rt.caller.sees_schema else {}
+    return files if rt.caller.role == "admin" else without_access_rules(files)
+
+
+def invalid_update(rendered_errors: str) -> QueryError:
+    """Return the error of a query whose schema change is rejected."""
+    lines = [f"    {line}" for line in rendered_errors.split("\n")]
+    return QueryError("invalid_schema", "\n".join(["Invalid database schema update.", *lines]))
 
 
 def check_files(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:

@@ -259,8 +259,13 @@ def without_status(stored: Fields) -> Fields:
     return stored
 
 
-def write(rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = ()) -> None:
-    """Store a validated definition or secret, together with its migration steps."""
+def write(
+    rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = (), old: Fields | None = None
+) -> None:
+    """Store a validated definition or secret, together with its migration steps.
+
+    `old` holds the fields that it replaces, and is None for a new one.
+    """
     if doc.coll == SystemCollection.COLLECTION:
         if ("documents", doc.id) in rt.changed:
             raise query_error(
@@ -268,6 +273,7 @@ def write(rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = ()) -> 
             )
         rt.changed.add(("definition", doc.id))
     found = rt.view.catalog.put_definition(doc.coll, doc.id, stored, steps)
+    rt.previous_definitions.setdefault((doc.coll, doc.id), old)
     rt.redefined[doc.coll, doc.id], rt.definition_site = found, None
     record_write(rt)
 
@@ -354,7 +360,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool, keep: Sequence
         stored = hash_password(rt, stored)
     if doc.coll == SystemCollection.FUNCTION:
         stored = _with_writer(rt, stored, data)
-    write(rt, updated, stored, migration_steps(rt, stored, document))
+    write(rt, updated, stored, migration_steps(rt, stored, document), document.data)
     _check_references_later(rt, updated, "update", describe_definition(rt, doc))
     rt.former_names |= _names(document)
     if doc.name is not None and stored["name"] != document.data["name"]:
@@ -396,7 +402,9 @@ def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
             before = other.data.get(field)
             after = _renamed(before, old, new)
             if after != before:
-                write(rt, Doc(referrer_coll, other.id), {**other.data, field: after})
+                write(
+                    rt, Doc(referrer_coll, other.id), {**other.data, field: after}, old=other.data
+                )
 
 
 def _renamed(value: Any, old: str, new: str) -> Any:

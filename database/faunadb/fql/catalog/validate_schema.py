@@ -162,9 +162,11 @@ def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Prob
                     yield "", unstorable, name
                 case TypeApplication(name=applied) if applied not in _APPLICABLE:
                     yield "", unstorable, name
-                case TypeApplication(name="Ref", arguments=(TypeName(),)):
+                case TypeApplication(name="Ref", arguments=(TypeName(name=target),)) if (
+                    target not in SCALARS
+                ):
                     pass
-                case TypeApplication(name="Ref"):  # the argument must be one collection name
+                case TypeApplication(name="Ref") | TypeApplication(arguments=(_, _, *_)):
                     yield "", unstorable, name
                 case TypeName(name=named) if named in SCALARS:
                     if named not in _PERSISTABLE:

@@ -440,6 +440,8 @@ class Runtime:
     redefined: dict[tuple[int, int], CollectionDefinition | None] = field(default_factory=dict)
     # The checks of references that the rest of the query can still make valid. Each may raise.
     deferred_checks: tuple[Callable[[], None], ...] = ()
+    # The fields that each definition in `redefined` had before the query, or None if it is new.
+    previous_definitions: dict[tuple[int, int], dict[str, Any] | None] = field(default_factory=dict)
     former_names: frozenset[str] = frozenset()  # Those of updated and deleted definitions.
     writes: int = 0
     bytes_charged: int = 0

@@ -145,6 +145,13 @@ class View(Protocol):
         """Return a view of the direct child database `name`, or None if there is none."""
         ...
 
+    def inspect(self, child: Document) -> Self:
+        """Return a view for reading the child database that the document `child` defines.
+
+        Unlike `child`, it leaves the query in its own database, so it may be used after a write.
+        """
+        ...
+
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return a document, or None if it is missing, deleted or expired."""
         ...

@@ -31,6 +31,7 @@ from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.syntax.error_summary import SourceText, full_message
+from faunadb.fql.typecheck.schema_changes import check_file_types
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import Fields
 
@@ -43,6 +44,7 @@ def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> No
     desired = parse_files(files)
     write_definitions(rt, desired, files, locate_errors=locate_errors)
     check_files(rt, desired, files)
+    check_file_types(rt, desired, files)
 
 
 def write_definitions(

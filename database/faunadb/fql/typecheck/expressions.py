@@ -301,7 +301,8 @@ def _binary(inference: Inference, node: nodes.Binary, names: Names) -> Type:
     inference.reporter.expect(node.left, left, _ADDABLE if node.operator == "+" else NUMBER)
     if node.operator == "+" and kinds != {NUMBER}:
         return STRING if kinds == {STRING} else ANY
-    inference.reporter.expect(node.right, right, NUMBER)
+    if NUMBER in kinds or isinstance(left, Unknown):
+        inference.reporter.expect(node.right, right, NUMBER)
     return NUMBER
 
 

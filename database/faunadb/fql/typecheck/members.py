@@ -109,7 +109,7 @@ class Members:
         match receiver:
             case Record(fields=fields, rest=rest):
                 found = next((field for key, field in fields if key == name), rest)
-                return found and Member(found)
+                return None if found is None else Member(found)
             case Document():
                 return self._of_document(receiver, name)
             case Module():
@@ -119,7 +119,7 @@ class Members:
         found = built_in_member(_owner(receiver), name)
         for other in _ALSO.get(receiver.name, ()) if isinstance(receiver, Scalar) else ():
             found = found or built_in_member(f"{other}#", name)
-        return found and Member(found, element_of(receiver))
+        return None if found is None else Member(found, element_of(receiver))
 
     def _of_module(self, module: Module, name: str) -> Member | None:
         if module.name == "FQL":
@@ -127,7 +127,7 @@ class Members:
         if built_in_global(module.name) is not None:
             document = DEFINITION_TYPES.get(module.name, module.name)
             found = built_in_member(module.name, name, document)
-            return found and Member(found)
+            return None if found is None else Member(found)
         coll = self._types.collection(module.name)
         if coll is None:
             return _UNKNOWN
@@ -154,7 +154,7 @@ class Members:
         if found is not None:
             return Member(found, coll=coll)
         found = ANY if self._types.is_opaque else self.field_type(coll, name)
-        return found and Member(found)
+        return None if found is None else Member(found)
 
     def field_type(self, coll: CollectionDefinition, name: str) -> Type | None:
         """Return the type of a defined or computed field, or None if no document can have it."""

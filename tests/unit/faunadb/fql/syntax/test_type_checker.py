@@ -32,7 +32,18 @@ P = CollectionDefinition(
 )
 F = FunctionDefinition(1, "F", "x => x", signature="(Any) => String")
 SCHEMA = Schema(0, 0, {P.id: P}, {F.id: F}, {"P": P, "F": F}, {})
-ILL_TYPED = {"{ a: 1 }.b", "if (true) 1 else nope"}  # Fauna's type checker rejects these too
+# These cases specify what a mistake evaluates to when type checking is off.
+ILL_TYPED = {
+    "{ a: 1 }.b",
+    "if (true) 1 else nope",
+    "[].foo",
+    "A.nope",
+    "Math.nope",
+    '[Key.toString(), Function.toString(), Math.toString, "" + Math]',
+    "F.all().map(d => [d.c, d.b]).toArray()",  # reads a field that a migration removed
+    "F.all().map(d => [d.a, d.i, d.s]).toArray()",  # likewise
+    '[F.byA("x").count(), F.byA(0).map(.s).toArray()]',  # looks up a term of the former type
+}
 
 
 def check(request: DecodedQuery, schema: Schema) -> TypeCheckResult:

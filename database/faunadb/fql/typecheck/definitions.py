@@ -1,0 +1,245 @@
+"""Type checking of the code, signatures and paths in a schema's definitions.
+
+Each function, computed field, default, constraint, index and predicate is checked on its own, with
+its own limit on the work. The errors of a function do not affect the code that calls it.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, NamedTuple
+
+from faunadb.fql.fsl.to_definition import path_text
+from faunadb.fql.runtime.authorization import as_object_list
+from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
+from faunadb.fql.runtime.program import walk_nodes
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.diagnostics import Diagnostic, Hint
+from faunadb.fql.syntax.parser import parse_expression
+from faunadb.fql.typecheck.compatibility import Use
+from faunadb.fql.typecheck.expressions import Inference
+from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.signatures import DEFINITION_TYPES
+from faunadb.fql.typecheck.static_types import (
+    ANY,
+    BOOLEAN,
+    NULL,
+    Document,
+    Function,
+    Overloads,
+    Type,
+    Unknown,
+    type_text,
+    union,
+)
+from faunadb.fql.typecheck.work import WorkExceeded
+from faunadb.model.schema import (
+    CollectionDefinition,
+    ComputedField,
+    FieldDefinition,
+    FunctionDefinition,
+    Path,
+    SystemCollection,
+)
+
+Fields = dict[str, Any]
+_PREDICATE_RESULT = union((BOOLEAN, NULL))
+# The number of leading parameters that are documents, by action and number of parameters.
+_DOCUMENT_PARAMETERS = {
+    **{(action, 1): 1 for action in ("read", "create", "delete", "history_read")},
+    **{(action, 1): 1 for action in ("unrestricted_read", "create_with_id", "membership")},
+    ("write", 2): 2,
+    ("write", 3): 2,
+}
+
+
+class Site(NamedTuple):
+    """One text in a definition, such as the body of a computed field.
+
+    `kind` is "body", "signature", "field", "default", "compute", "check", "index", "unique",
+    "membership", "role" or the action of a privilege. `name` is the name of the field, constraint,
+    index, resource or role, or "" if there is none.
+    """
+
+    kind: str
+    name: str
+    text: str
+
+
+class DefinitionError(NamedTuple):
+    """A type error in the definition `name`. The diagnostic's spans refer to `site.text`."""
+
+    coll: int
+    name: str
+    site: Site
+    diagnostic: Diagnostic
+
+
+Check = tuple[Site, Callable[[Inference], None]]
+
+
+def function_errors(types: SchemaTypes, function: FunctionDefinition) -> list[DefinitionError]:
+    """Return the errors in the signature and the body of a function."""
+    checks: list[Check] = [(Site("body", "", function.body), partial(_check_body, function))]
+    if function.signature is not None:
+        site = Site("signature", "", function.signature)
+        checks.append((site, partial(_check_signature, function)))
+    return _run(types, SystemCollection.FUNCTION, function.name, checks)
+
+
+def collection_errors(types: SchemaTypes, coll: CollectionDefinition) -> list[DefinitionError]:
+    """Return the errors in the fields, indexes and constraints of a collection."""
+    return _run(types, SystemCollection.COLLECTION, coll.name, list(_collection_checks(coll)))
+
+
+def role_errors(types: SchemaTypes, role: Fields) -> list[DefinitionError]:
+    """Return the errors in the membership and privilege predicates of a role."""
+    sites = [
+        Site("membership", item["resource"], item["predicate"])
+        for item in as_object_list(role.get("membership"))
+        if isinstance(item.get("predicate"), str)
+    ]
+    sites += [
+        Site(action, item["resource"], allowed)
+        for item in as_object_list(role.get("privileges"))
+        for action, allowed in (item.get("actions") or {}).items()
+        if isinstance(allowed, str)
+    ]
+    checks: list[Check] = [(site, partial(_check_predicate, site)) for site in sites]
+    return _run(types, SystemCollection.ROLE, role["name"], checks)
+
+
+def provider_errors(types: SchemaTypes, provider: Fields) -> list[DefinitionError]:
+    """Return the errors in the role predicates of an access provider."""
+    sites = [
+        Site("role", item["role"], item["predicate"])
+        for item in as_object_list(provider.get("roles"))
+        if isinstance(item.get("predicate"), str)
+    ]
+    checks: list[Check] = [(site, partial(_check_predicate, site)) for site in sites]
+    return _run(types, SystemCollection.ACCESS_PROVIDER, provider["name"], checks)
+
+
+def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[DefinitionError]:
+    errors = []
+    for site, check in checks:
+        inference = Inference(types)
+        types.work.used = 0
+        try:
+            types.work.charge(4)
+            check(inference)
+        except WorkExceeded:
+            continue
+        errors += [
+            DefinitionError(coll, name, site, error.diagnostic)
+            for error in inference.reporter.errors
+        ]
+    return errors
+
+
+def _check_lambda(inference: Inference, text: str, signature: Function) -> None:
+    node = inference.types.parsed_lambda(text)
+    _, result = inference.lambda_(node, {}, signature)
+    inference.reporter.expect(node.body, result, signature.result)
+
+
+def _declared(inference: Inference, function: FunctionDefinition) -> Function:
+    """Return the function's one declared signature, or one that declares nothing."""
+    declared = function.signature and inference.types.stored_type(function.signature)
+    return declared if isinstance(declared, Function) else Function((), None, ANY)
+
+
+# ---------------------------------------------------------------- functions and predicates
+
+
+def _check_body(function: FunctionDefinition, inference: Inference) -> None:
+    _check_lambda(inference, function.body, _declared(inference, function))
+
+
+def _check_signature(function: FunctionDefinition, inference: Inference) -> None:
+    assert function.signature is not None
+    node = inference.types.parsed_type(function.signature)
+    declared = inference.annotation(node, has_variables=True)
+    if not isinstance(declared, Function | Overloads | Unknown):
+        text = f"The signature `{type_text(declared)}` is not a function type"
+        inference.reporter.error(text, node.span)
+
+
+def _check_predicate(site: Site, inference: Inference) -> None:
+    types = inference.types
+    node = types.parsed_lambda(site.text)
+    count = len(node.parameters) if isinstance(node, nodes.Lambda) else 1
+    parameters: tuple[Type, ...] = ()
+    if site.kind == "call":
+        function = types.function(site.name)
+        declared = () if function is None else _declared(inference, function).parameters
+        parameters = declared if len(declared) == count else ()
+    elif site.name in SYSTEM_BY_NAME or types.collection(site.name) is not None:
+        document = Document(DEFINITION_TYPES.get(site.name, site.name))
+        parameters = (document,) * _DOCUMENT_PARAMETERS.get((site.kind, count), 0)
+    _check_lambda(inference, site.text, Function(parameters, None, _PREDICATE_RESULT))
+
+
+# ---------------------------------------------------------------- collections
+
+
+def _collection_checks(coll: CollectionDefinition) -> Iterator[Check]:
+    for field in coll.fields:
+        yield Site("field", field.name, field.signature), partial(_check_field_type, field)
+        if field.default is not None:
+            yield Site("default", field.name, field.default), partial(_check_default, field)
+    for computed in coll.computed_fields:
+        yield (
+            Site("compute", computed.name, computed.body),
+            partial(_check_computed, coll, computed),
+        )
+    predicate = Function((Document(coll.name),), None, _PREDICATE_RESULT)
+    for check in coll.checks:
+        run = partial(_check_lambda, text=check.body, signature=predicate)
+        yield Site("check", check.name, check.body), run
+    for index in coll.indexes:
+        for path in index.paths:
+            site = Site("unique" if index.unique else "index", index.name, path_text(path.parts))
+            yield site, partial(_check_path, coll, path)
+
+
+def _check_field_type(field: FieldDefinition, inference: Inference) -> None:
+    """Check the defaults inside a field's type, and that arrays hold references."""
+    types = inference.types
+    for node in walk_nodes(types.parsed_type(field.signature)):
+        types.work.charge(1)
+        match node:
+            case nodes.TypeField(default=default) if default is not None:
+                expected = types.written_type(node.type, lambda _: None)
+                found = inference.infer(default, {})
+                inference.reporter.expect(default, found, expected, Use.STORED)
+            case nodes.TypeApplication(
+                name="Array", arguments=(nodes.TypeName(name=name) as element,)
+            ) if types.collection(name) is not None:
+                hint = Hint(f"Use `Ref<{name}>`.", element.span)
+                text = f"An array cannot store `{name}` documents, only references to them"
+                inference.reporter.error(text, element.span, hint)
+
+
+def _check_default(field: FieldDefinition, inference: Inference) -> None:
+    assert field.default is not None
+    inference.types.work.on_parse(field.default)
+    node = parse_expression(field.default)
+    expected = inference.types.stored_type(field.signature)
+    inference.reporter.expect(node, inference.infer(node, {}), expected, Use.STORED)
+
+
+def _check_computed(coll: CollectionDefinition, field: ComputedField, inference: Inference) -> None:
+    result = ANY if field.signature is None else inference.types.stored_type(field.signature)
+    _check_lambda(inference, field.body, Function((Document(coll.name),), None, result))
+
+
+def _check_path(coll: CollectionDefinition, path: Path, inference: Inference) -> None:
+    members, parts = inference.members, path.parts
+    if members.path_type(coll, parts) is not None:
+        return
+    text = path_text(parts)
+    span, hints = (0, len(text)), tuple[Hint, ...]()
+    parent = members.path_type(coll, parts[:-1])
+    if parent is not None:
+        hints = inference.reporter.suggestion(str(parts[-1]), span, lambda: members.names(parent))
+    inference.reporter.error(f"Collection `{coll.name}` does not have field `{text}`", span, *hints)

@@ -1,0 +1,237 @@
+"""Type checking at the end of a query or push that changed the schema of a typechecked database.
+
+A change is rejected only for the errors that it adds. An error that the schema already had blocks
+neither its own repair nor an unrelated change. In contrast, `typechecked` can be turned on only for
+a database without any error.
+"""
+
+from collections import Counter
+from collections.abc import Container, Iterator, Mapping, Sequence
+from typing import Any
+
+from faunadb.fql.catalog.error_locations import invalid_update, visible_files
+from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
+from faunadb.fql.fsl.to_definition import split_path
+from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.view import View
+from faunadb.fql.typecheck.definitions import (
+    DefinitionError,
+    collection_errors,
+    function_errors,
+    provider_errors,
+    role_errors,
+)
+from faunadb.fql.typecheck.locations import Finding, render_findings
+from faunadb.fql.typecheck.schema_types import SchemaTypes
+from faunadb.fql.typecheck.work import Work
+from faunadb.model.schema import (
+    CheckDefinition,
+    CollectionDefinition,
+    ComputedField,
+    Document,
+    FieldDefinition,
+    FunctionDefinition,
+    IndexDefinition,
+    IndexStatus,
+    IndexValue,
+    Path,
+    Schema,
+    SystemCollection,
+)
+
+_STEPS_PER_UNIT = 4
+_Key = tuple[int, int]  # The system collection and the ID of a definition.
+
+
+def check_schema_types(rt: Runtime) -> None:
+    """Raise `invalid_schema` if the query added a type error, or enabled checks that would fail."""
+    findings = _new_errors(rt)
+    if findings:
+        raise invalid_update(_render(rt, rt.view, findings))
+    inherited = rt.context.typechecked
+    for (coll, number), old in rt.previous_definitions.items():
+        if coll == SystemCollection.DATABASE and old and not old.get("typechecked", inherited):
+            database = rt.view.get(coll, number)
+            if database is not None and database.data.get("typechecked", inherited):
+                _check_database(rt, database)
+
+
+def check_file_types(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
+    """Raise `InvalidSchemaFiles` if the push of `files` added a type error."""
+    findings = _new_errors(rt)
+    if findings:
+        raise InvalidSchemaFiles(render_findings(findings, parsed, files, rt.caller.role))
+
+
+def _check_database(rt: Runtime, child: Document) -> None:
+    """Require that a child database and the descendants that inherit its setting have no errors."""
+    rt.charge(STEPS_OFF_LOOP)
+    pending = [(rt.view.inspect(child), str(child.data["name"]))]
+    while pending:
+        view, path = pending.pop()
+        errors = _errors(rt, view, _definitions(rt, view), None)
+        if errors:
+            text = "error: Cannot turn on `typechecked`, because "
+            if rt.caller.role != "admin":
+                raise invalid_update(f"{text}the database has type errors. An admin can see them.")
+            details = _render(rt, view, [(error, True) for _, error in errors])
+            raise invalid_update(f"{text}database `{path}` has type errors.\n{details}")
+        for database in view.scan(SystemCollection.DATABASE):
+            rt.charge(ROW_STEPS)
+            if database.data.get("typechecked") is None:
+                pending.append((view.inspect(database), f"{path}/{database.data['name']!s}"))
+
+
+def _render(rt: Runtime, view: View, findings: Sequence[Finding]) -> str:
+    reader = Runtime(view, rt.caller, rt.compiler, steps_left=rt.steps_left)
+    files = visible_files(reader)
+    rt.steps_left = reader.steps_left
+    return render_findings(findings, parse_files(files), files, rt.caller.role)
+
+
+def _new_errors(rt: Runtime) -> list[Finding]:
+    """Return the errors that the definitions have now, and did not have before the query."""
+    if not rt.context.typechecked or not any(coll in KINDS for coll, _ in rt.redefined):
+        return []
+    before = rt.schema
+    # Only a change to an existing collection or function can break another definition.
+    affects_others = any(
+        (coll == SystemCollection.COLLECTION and number in before.collections)
+        or (coll == SystemCollection.FUNCTION and number in before.functions)
+        for coll, number in rt.redefined
+    )
+    definitions = _definitions(rt, rt.view)
+    errors = _errors(rt, rt.view, definitions, None if affects_others else rt.redefined)
+    if not errors:
+        return []
+    types = _schema_types(rt, before)
+    documents = {(document.coll, document.id): document for document in definitions}
+    known: Counter[Any] = Counter()
+    for key in dict.fromkeys(key for key, _ in errors):
+        old = rt.previous_definitions.get(key, documents[key].data)
+        for error in () if old is None else _definition_errors(types, key, old):
+            known.update(_fingerprints(key, error))
+    findings = []
+    for key, error in errors:
+        fingerprints = _fingerprints(key, error)
+        if any(known[fingerprint] > 0 for fingerprint in fingerprints):
+            known.subtract(fingerprints)
+        else:
+            findings.append((error, key in rt.redefined))
+    return findings
+
+
+def _fingerprints(key: _Key, error: DefinitionError) -> tuple[Any, Any]:
+    """Return two identities of an error. One survives a rename, and one an edit of its text."""
+    site, diagnostic = error.site, error.diagnostic
+    return (key, site.text, diagnostic.span), (key, site.kind, site.name, diagnostic.message)
+
+
+def _definitions(rt: Runtime, view: View) -> list[Document]:
+    found = []
+    for coll in KINDS:
+        for document in view.scan(coll):
+            rt.charge(ROW_STEPS)
+            found.append(document)
+    return found
+
+
+def _schema_types(rt: Runtime, schema: Schema) -> SchemaTypes:
+    work = Work(lambda units: rt.charge(units * _STEPS_PER_UNIT), rt.compiler.check)
+    return SchemaTypes(schema, work)
+
+
+def _errors(
+    rt: Runtime, view: View, definitions: list[Document], only: Container[_Key] | None
+) -> list[tuple[_Key, DefinitionError]]:
+    """Check the definitions with the keys `only`, or all of them if it is None."""
+    types = _schema_types(rt, _schema_of(rt, view.schema.scope, definitions))
+    return [
+        (key, error)
+        for document in definitions
+        if only is None or (document.coll, document.id) in only
+        for key in [(document.coll, document.id)]
+        for error in _definition_errors(types, key, document.data)
+    ]
+
+
+def _definition_errors(types: SchemaTypes, key: _Key, data: Any) -> list[DefinitionError]:
+    """Check a definition. A collection or function is taken from the schema of `types`."""
+    coll, number = key
+    if coll == SystemCollection.COLLECTION:
+        collection = types.schema.collections.get(number)
+        return [] if collection is None else collection_errors(types, collection)
+    if coll == SystemCollection.FUNCTION:
+        function = types.schema.functions.get(number)
+        return [] if function is None else function_errors(types, function)
+    return (role_errors if coll == SystemCollection.ROLE else provider_errors)(types, data)
+
+
+# ---------------------------------------------------------------- the uncommitted schema
+
+
+def _schema_of(rt: Runtime, scope: int, definitions: list[Document]) -> Schema:
+    """Return the schema that the definitions declare, as far as the checker uses it."""
+    collections, functions = {}, {}
+    for document in definitions:
+        data: Any = document.data
+        if document.coll == SystemCollection.COLLECTION:
+            collections[document.id] = _collection(rt, document.id, data)
+        elif document.coll == SystemCollection.FUNCTION:
+            functions[document.id] = FunctionDefinition(
+                document.id,
+                data["name"],
+                data["body"],
+                data.get("alias"),
+                signature=data.get("signature"),
+            )
+    named: list[CollectionDefinition | FunctionDefinition] = [
+        *functions.values(),
+        *collections.values(),
+    ]
+    names = {name: one for one in named for name in (one.alias, one.name) if name}
+    return Schema(scope, 0, collections, functions, names)
+
+
+def _collection(rt: Runtime, number: int, data: Any) -> CollectionDefinition:
+    checks = [item["check"] for item in data.get("constraints", ()) if "check" in item]
+    return CollectionDefinition(
+        number,
+        data["name"],
+        data.get("alias"),
+        fields=tuple(
+            FieldDefinition(name, field["signature"], field.get("default"))
+            for name, field in data.get("fields", {}).items()
+        ),
+        computed_fields=tuple(
+            ComputedField(name, field["body"], field.get("signature"))
+            for name, field in data.get("computed_fields", {}).items()
+        ),
+        wildcard=data.get("wildcard"),
+        indexes=tuple(_indexes(rt, data)),
+        checks=tuple(CheckDefinition(check["name"], check["body"]) for check in checks),
+        document_ttls=data.get("document_ttls") is not False,
+    )
+
+
+def _indexes(rt: Runtime, data: Any) -> Iterator[IndexDefinition]:
+    def paths(items: Any) -> tuple[Path, ...]:
+        fields = [{"field": item} if isinstance(item, str) else item for item in items or ()]
+        rt.charge(2 * ROW_STEPS * len(fields))
+        return tuple(Path(split_path(one["field"]), one.get("mva") is True) for one in fields)
+
+    uniques = [item["unique"] for item in data.get("constraints", ()) if "unique" in item]
+    unnamed = [("", {"terms": terms}) for terms in uniques]
+    for name, index in (*data.get("indexes", {}).items(), *unnamed):
+        values = tuple(map(IndexValue, paths(index.get("values"))))
+        yield IndexDefinition(
+            0,
+            name,
+            paths(index.get("terms")),
+            values,
+            IndexStatus.COMPLETE,
+            queryable=True,
+            collation=0,
+            unique=not name,
+        )

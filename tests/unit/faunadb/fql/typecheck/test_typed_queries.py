@@ -1,0 +1,154 @@
+"""Type checking of queries against a schema: verdicts, confidentiality, caching and limits."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.typecheck import work
+from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_types
+from faunadb.fql.typecheck.checker import type_query
+from faunadb.fql.wire.request_body import DecodedQuery
+from faunadb.model.schema import EMPTY_SCHEMA
+from support.fql.engine_store import EngineStore
+from support.fql.typed_library import ADMIN, library
+
+TABLE = yaml.safe_load((Path(__file__).parent / "queries.yaml").read_text())
+VALID = [(entry, {}) if isinstance(entry, str) else entry for entry in TABLE["valid"]]
+MISTAKES = [[*entry, {}][:3] for entry in TABLE["mistakes"]]
+MEMBER = "library:@role/member"
+
+
+@pytest.fixture(scope="module")
+def store() -> EngineStore:
+    return library()
+
+
+def checked(store: EngineStore, text: str, who: str = ADMIN, **arguments: Any) -> dict[str, Any]:
+    return store.query(text, who, commit=False, typecheck=True, **arguments)
+
+
+@pytest.mark.parametrize(("text", "arguments"), VALID, ids=[entry[0] for entry in VALID])
+def test_valid_query_runs(store: EngineStore, text: str, arguments: dict[str, Any]) -> None:
+    response = checked(store, text, **arguments)
+    assert 200 == response["status"], response["summary"]
+
+
+@pytest.mark.parametrize(
+    ("text", "message", "arguments"), MISTAKES, ids=[entry[0] for entry in MISTAKES]
+)
+def test_mistake_is_rejected_before_it_runs(
+    store: EngineStore, text: str, message: str, arguments: dict[str, Any]
+) -> None:
+    response = checked(store, text, **arguments)
+
+    assert message in response["summary"]
+    assert "invalid_query" == response["data"]["code"]
+    assert "The query failed 1 validation check" == response["data"]["message"]
+
+
+def test_error_points_at_the_field_of_a_write(store: EngineStore) -> None:
+    summary = checked(store, 'Book.create({\n  title: "T",\n  pages: "many"\n})')["summary"]
+    assert "at *query*:3:10" in summary
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Book.byId(1)!.titel",
+        "Book.create({ title: 1 })",
+        "Reader.byTier('gold')",
+        "total('a')",
+        "thickest(1)",
+        "motto().nothing",
+        "let x: Int = motto()\nx",
+    ],
+)
+def test_caller_without_schema_access_learns_only_what_running_reveals(
+    store: EngineStore, text: str
+) -> None:
+    assert "invalid_query" == checked(store, text)["data"]["code"]  # It is now cached for an admin.
+    assert store.query(text, MEMBER, commit=False) == checked(store, text, MEMBER)
+
+
+@pytest.mark.parametrize("text", ["Reader.byEmial('a')", "Raeder.all()", "let x: Raeder = 1\nx"])
+def test_names_from_the_schema_are_suggested_only_to_its_readers(
+    store: EngineStore, text: str
+) -> None:
+    assert "Did you mean" in checked(store, text)["summary"]
+    response = checked(store, text, MEMBER)
+    assert "invalid_query" == response["data"]["code"]
+    assert "Did you mean" not in response["summary"]
+
+
+def test_inferred_result_does_not_contain_values_from_the_function(store: EngineStore) -> None:
+    assert "secret" not in checked(store, "let x: Int = motto()\nx")["summary"]
+
+
+def test_verdict_follows_the_database_the_schema_version_and_the_argument_types() -> None:
+    store = EngineStore()
+    for name, signature in (("one", "Int"), ("two", "String")):
+        store.data("Database.create({ name: name })", name=name)
+        create = "Collection.create({ name: 'Seat', fields: { row: { signature: signature } } })"
+        store.data(create, f"{name}:admin", signature=signature)
+
+    def is_rejected(database: str, row: Any) -> bool:
+        response = checked(store, "Seat.create({ row: row }).row", f"{database}:admin", row=row)
+        assert response["status"] == 200 or response["data"]["code"] == "invalid_query"
+        return bool(response["status"] != 200)
+
+    assert [False, True] == [is_rejected("one", 1), is_rejected("one", "a")]
+    assert [True, False] == [is_rejected("two", 1), is_rejected("two", "a")]
+    store.data("Seat.definition.update({ fields: { row: { signature: 'String' } } })", "one:admin")
+    assert [True, False] == [is_rejected("one", 1), is_rejected("one", "a")]
+
+
+def test_requests_that_differ_only_in_values_have_equal_argument_types() -> None:
+    one = DecodedQuery("", (1, "a"), {"rows": [{"n": 1.5}]})
+    other = DecodedQuery("", (2, "b"), {"rows": [{"n": 2.5}, {"n": 0.1}]})
+    assert {argument_types(one)} == {argument_types(other)}
+
+
+def _nested_reducers(depth: int) -> str:
+    """Return reducers whose accumulators never stabilize, so that each is checked three times."""
+    return "[1].fold(0, (a, x) => [a, " * depth + "1" + "])" * depth
+
+
+HOSTILE = {
+    "nested reducers": _nested_reducers(18),
+    "wide unions": "let a = ["
+    + ",".join(f"{{ k{n}: 1 }}" for n in range(300))
+    + "].first()\n"
+    + "let b: "
+    + "|".join(f"{{ z{n}: Int }}" for n in range(300))
+    + " = a\nb",
+    "deep types": "let a = 1\n" + "let a = { a: [a] }\n" * 2000 + "a",
+    "deep expressions": "1" + " + 1" * 300,
+}
+
+
+@pytest.mark.parametrize("text", HOSTILE.values(), ids=HOSTILE.keys())
+def test_hostile_query_is_accepted_after_bounded_work(
+    text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(work, "WORK_MAX", 20_000)
+    time_checks: list[None] = []
+    budget = Budget(check_time=lambda: time_checks.append(None))
+
+    assert type_query(text, ArgumentTypes(), EMPTY_SCHEMA, budget).type
+    assert 0 < len(time_checks) <= 20_000 // 32 + 1
+
+
+def test_check_leaves_the_event_loop_when_its_time_runs_out() -> None:
+    def out_of_time() -> None:
+        raise OverBudget("time")
+
+    with pytest.raises(OverBudget):
+        type_query(
+            HOSTILE["nested reducers"],
+            ArgumentTypes(),
+            EMPTY_SCHEMA,
+            Budget(check_time=out_of_time),
+        )
