@@ -36,6 +36,7 @@ DOCUMENTS_COUNT = 200
 QUERIES_PER_SLICE = 10
 SCHEMA = (
     'Collection.create({name: "User"})',
+    'Collection.create({name: "Post", indexes: {byTopic: {terms: [{field: ".topic"}]}}})',
     """Collection.create({name: "Item", indexes: {
          bySku: {terms: [{field: ".sku"}]}, byShelf: {terms: [{field: ".shelf"}]}}})""",
     """Collection.create({name: "Typed", fields: {
@@ -43,10 +44,12 @@ SCHEMA = (
          name: {signature: "String"}, tags: {signature: "Array<String>"}}})""",
     """Role.create({name: "clerk",
          membership: [{resource: "User", predicate: "user => user.active"}],
-         privileges: ["Item", "Typed"].map(name =>
+         privileges: ["Item", "Typed", "Post"].map(name =>
            {resource: name, actions: {read: true, create: true, write: true}})})""",
     f"""Set.sequence(0, {DOCUMENTS_COUNT}).toArray().forEach(n => Item.create({{id: n,
          sku: "sku#{{n}}", shelf: n % 20, price: 9.5, name: "An item", tags: ["a", "b"]}}))""",
+    f"""Set.sequence(0, {DOCUMENTS_COUNT}).toArray().forEach(n => Post.create({{
+         key: n, title: "title #{{n}}", topic: n % 2, votes: n * 7, text: "{"t" * 175}"}}))""",
 )
 SECRETS = {
     "server-key": 'Key.create({role: "server"}).secret',
@@ -77,6 +80,7 @@ SHAPES: dict[str, Callable[[int], list[Any]]] = {
     "update": lambda n: ["Item.byId(", text(n), ")!.update({ shelf: ", number(n + 1), " })"],
     "lookup": lambda n: ["Item.bySku(", text(f"sku{n}"), ").first()"],
     "page": lambda n: [{"fql": ["Item.byShelf(", number(n % 20), ")"]}, " { name, price }"],
+    "page-64": lambda n: ["Post.byTopic(", number(n % 2), ").pageSize(64)"],
 }
 
 
@@ -134,7 +138,8 @@ def report(store: EngineStore, options: argparse.Namespace) -> None:
 
             def run(bodies: list[bytes] = bodies, caller: Caller = callers[name]) -> None:
                 # Each request has a body of its own, which the program cache recognizes.
-                evaluate(store, [Query(body + b" ", caller=caller) for body in bodies])
+                query = partial(Query, caller=caller, typecheck=options.typecheck)
+                evaluate(store, [query(body + b" ") for body in bodies])
 
             time_us, calls = cpu_us(run, options.slices), count_calls(run)
             line += f"{time_us:8.1f} ({calls.total() // QUERIES_PER_SLICE:3})"
@@ -151,6 +156,7 @@ def main() -> None:
     parser.add_argument("--shape", choices=SHAPES, action="append")
     parser.add_argument("--caller", choices=("root", *SECRETS), action="append")
     parser.add_argument("--slices", type=int, default=60, help="number of slices to measure")
+    parser.add_argument("--typecheck", action="store_true", help="type check the queries")
     parser.add_argument("--calls", action="store_true", help="print the calls for each query")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
