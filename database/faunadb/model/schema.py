@@ -10,6 +10,7 @@ Note: the names and aliases of collections and functions share one namespace.
 from collections.abc import Mapping, Sequence
 from enum import IntEnum, StrEnum
 from functools import cached_property
+from typing import Any
 
 import msgspec
 
@@ -138,6 +139,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         """The indexes that writes must update. A failed index is never read."""
         return tuple([index for index in self.indexes if index.status is not IndexStatus.FAILED])
 
+    @cached_property
+    def mva_indexes(self) -> tuple[IndexDefinition, ...]:
+        """The indexes in which one document can have several entries."""
+        return tuple([index for index in self.indexes if any(path.mva for path in index.paths)])
+
     def index(self, name: str) -> IndexDefinition | None:
         """Return the index named `name`, or None if there is none."""
         for index in self.indexes:
@@ -226,6 +232,14 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
                         found.setdefault(resource, []).append(actions)
             self._privileges[role] = found
         return found
+
+    @cached_property
+    def bindings(self) -> dict[Any, Any]:
+        """The objects that the `fql` package has resolved for the names in this schema.
+
+        An entry must depend on nothing but the schema, and be small compared with its definition.
+        """
+        return {}
 
     @cached_property
     def _privileges(self) -> dict[str, dict[str, list[Fields]]]:

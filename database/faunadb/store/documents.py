@@ -31,7 +31,7 @@ def decode_version(
     raw: bytes, ts: int | None, number: int, doc_id: int, coll: CollectionDefinition | None
 ) -> Document:
     """Return the result of `decode_document` for a known collection `number` and ID."""
-    data = mvcc.decode_fields(raw, ts)
+    data: Fields = mvcc.decode_payload(raw, ts, dict)
     if coll is None:
         data = visible(data)
     elif coll.migrations:

@@ -189,6 +189,14 @@ class _SortedKeys:
                 self._older.discard(key)
         self._has_older = bool(self._older)
 
+    def has_between(self, start: bytes, end: bytes) -> bool:
+        """Return whether there is a key in [start, end)."""
+        recent = self._recent
+        first = bisect_left(recent, start)
+        if first < len(recent) and recent[first] < end:
+            return True
+        return self._has_older and any(self._older.irange(start, end, (True, False)))
+
     def between(self, start: bytes, end: bytes | None, *, reverse: bool) -> Iterator[bytes] | None:
         """Return the keys in [start, end), or None if there are certainly none."""
         recent = self._recent
@@ -214,10 +222,9 @@ class TipReader:
         return self._base.get(key) if found is None else found[1]
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        overlay_keys = self._keys.between(start, end, reverse=False)
-        if overlay_keys is None or next(overlay_keys, None) is None:
-            return self._base.first(start, end)
-        return next(self.scan(start, end), None)
+        if self._keys.has_between(start, end):
+            return next(self.scan(start, end), None)
+        return self._base.first(start, end)
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False

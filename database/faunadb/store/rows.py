@@ -18,7 +18,7 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
 from faunadb.model.values import Value
 from faunadb.store.documents import decode_version
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import PAYLOAD_OFFSETS, Pair
+from faunadb.store.keyspace.mvcc import NO_VALUES, PAYLOAD_OFFSETS, Pair
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
 _ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
@@ -85,7 +85,8 @@ class IndexRows:
 
     def __iter__(self) -> Iterator[tuple[int, list[Value]]]:
         for key, raw in self._pairs:
-            yield _unpack_id(key, _ID_OFFSET)[0], mvcc.decode_values(raw, mvcc.version_ts(key))
+            values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
+            yield _unpack_id(key, _ID_OFFSET)[0], values
 
     def entries(self, coll: int) -> Iterator[IndexEntry]:
         """Consume the scan as entries of the collection `coll`."""

@@ -274,19 +274,10 @@ class QueryView:
         return DocumentRows(pairs, self.schema.collections.get(coll), self)
 
     def scan_index(
-        self,
-        index: IndexDefinition,
-        coll: int,
-        terms: Sequence[Value],
-        *,
-        lower: Bound | None = None,
-        upper: Bound | None = None,
-        reverse: bool = False,
-        at: int | None = None,
+        self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None
     ) -> Iterator[IndexEntry]:
-        """Yield the index entries with exactly these terms, in index order or reversed."""
-        rows = self.index_rows(index, coll, terms, lower=lower, upper=upper, reverse=reverse, at=at)
-        yield from rows.entries(coll)
+        """Yield the index entries with exactly these terms, in index order."""
+        yield from self.index_rows(index, coll, terms, at=at).entries(coll)
 
     def index_rows(
         self,
@@ -300,13 +291,13 @@ class QueryView:
         at: int | None = None,
         charge: Callable[[], None] | None = None,
     ) -> IndexRows:
-        """Return the entries that `scan_index` yields, without decoding them.
+        """Return the index entries with exactly these terms, in index order or reversed.
 
         `charge` is called for each entry with a truncated key, which must be sorted in memory.
         """
         assert len(terms) == len(index.terms)
         check_collation(index)
-        if terms and all(term is None for term in terms):
+        if terms and terms.count(None) == len(terms):
             return IndexRows(iter(()))
         now = Time.from_micros(self._buffer.ts)
         resolved_terms = [resolved(term, now) for term in terms]

@@ -174,7 +174,19 @@ def _object(node: Object, scope: Scope) -> Code:
     constants = scope.constants
     if all(code in constants for _, code in pairs):
         return constant({key: constants[code] for key, code in pairs}, scope)
-    return lambda rt, frame: {key: code(rt, frame) for key, code in pairs}
+    return _fields(pairs)
+
+
+def _fields(pairs: list[tuple[str, Code]]) -> Code:
+    """Return the code that builds an object from the keys and the code of their values."""
+
+    def run(rt: Runtime, frame: Frame) -> dict[str, Any]:
+        fields = {}
+        for key, code in pairs:  # A comprehension would cost a call.
+            fields[key] = code(rt, frame)
+        return fields
+
+    return run
 
 
 def _block(node: Block, scope: Scope) -> Code:
@@ -315,8 +327,7 @@ def _project(node: Project, scope: Scope) -> Code:
     this = Parameter(THIS, node.span)
 
     def entries(inner: Scope) -> Code:
-        pairs = [(entry.key, lower(entry.value, inner)) for entry in node.entries]
-        return lambda rt, frame: {key: code(rt, frame) for key, code in pairs}
+        return _fields([(entry.key, lower(entry.value, inner)) for entry in node.entries])
 
     def text() -> str:
         element = Project(Variable("element'", NO_SPAN), node.entries, NO_SPAN)

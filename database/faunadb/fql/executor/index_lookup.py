@@ -90,9 +90,13 @@ class IndexMethod:
 
 def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
     """Return a collection's index as a callable, or None if it has no index of that name."""
-    coll = rt.schema.collections.get(coll_id)
-    index = None if coll is None else coll.index(name)
-    return None if coll is None or index is None else IndexMethod(coll, index)
+    method: IndexMethod | None = rt.schema.bindings.get((coll_id, name))
+    if method is None:
+        coll = rt.schema.collections.get(coll_id)
+        if coll is None or (index := coll.index(name)) is None:
+            return None
+        method = rt.schema.bindings[coll_id, name] = IndexMethod(coll, index)
+    return method
 
 
 _OPEN = object()

@@ -14,7 +14,13 @@ from typing import Any
 from faunadb.fql.executor.cursors import encode_cursor, encode_event_source
 from faunadb.fql.executor.sets import page
 from faunadb.fql.runtime.display import debug
-from faunadb.fql.runtime.documents import all_fields, collection_name, missing_cause, read
+from faunadb.fql.runtime.documents import (
+    SPECIAL_FIELDS,
+    all_fields,
+    collection_name,
+    missing_cause,
+    read,
+)
 from faunadb.fql.runtime.state import (
     Collection,
     Cursor,
@@ -37,12 +43,13 @@ from faunadb.fql.wire.result import (
     SetTokenResult,
     TokenResult,
 )
-from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
+from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid
 
 SET_DEPTH_MAX = 10
 _PLAIN = frozenset(
     {type(None), bool, int, Long, float, str, bytes, Time, Date, Uuid, TransactionTime}
 )
+_PLAIN_STORED = _PLAIN - {TransactionTime}
 
 
 def materialize(
@@ -50,6 +57,8 @@ def materialize(
 ) -> Result:
     """Return the result tree for `value`. `set_depth` counts the sets that enclose it."""
     kind = type(value)
+    if kind is Doc and not in_document:
+        return _document(rt, value, set_depth)
     if kind in _PLAIN:
         if kind is str and len(value) > 64:
             rt.charge(len(value) >> 6)
@@ -58,8 +67,6 @@ def materialize(
         return _container(rt, value.copy(), value.items(), set_depth, in_document=in_document)
     if kind is list:
         return _container(rt, value.copy(), enumerate(value), set_depth, in_document=in_document)
-    if kind is Doc and not in_document:
-        return _document(rt, value, set_depth)
     rt.charge(1)
     if kind is Id:
         return IdResult(value.value)
@@ -100,6 +107,18 @@ def _container(
 
 def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     document = read(rt, doc)
+    definition = rt.schema.collections.get(doc.coll)
+    if (
+        document is not None
+        and definition is not None
+        and not definition.computed_fields
+        and rt.hints is None
+        and SPECIAL_FIELDS.isdisjoint(document.data)
+    ):
+        fields = _stored(rt, document.data, document.ts, 1)
+        return DocumentResult(
+            definition.name, doc.id, None, document.shown_ts, document.ttl, fields
+        )
     coll = collection_name(rt, doc.coll)
     if document is None:
         rt.charge(1)
@@ -112,6 +131,33 @@ def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     return DocumentResult(
         coll, None if name is not None else doc.id, name, document.shown_ts, document.ttl, fields
     )
+
+
+def _stored(rt: Runtime, value: Any, ts: int | None, passes: int) -> Any:
+    """Return the result for a stored object or array of the version written at `ts`.
+
+    This skips the run-time values that `all_fields` would build, and charges the same steps: one of
+    the `passes` for converting a nested container, and one for materializing it.
+    """
+    rt.charge(passes * (1 + (len(value) >> 2)))
+    result = value
+    for key, item in value.items() if type(value) is dict else enumerate(value):
+        kind = type(item)
+        if kind is str:
+            if len(item) > 64:
+                rt.charge(len(item) >> 6)
+        elif kind not in _PLAIN_STORED:
+            if kind is Ref:
+                rt.charge(1)
+                found: Any = ReferenceResult(collection_name(rt, item.coll), item.id, None)
+            elif kind is TransactionTime:
+                found = item if ts is None else Time.from_micros(ts)
+            else:
+                found = _stored(rt, item, ts, 2)
+            if found is not item:
+                result = value.copy() if result is value else result
+                result[key] = found
+    return result
 
 
 def _reference(rt: Runtime, doc: Doc) -> Result:

@@ -56,18 +56,19 @@ SCHEMA_MODULE = Module("FQL.Schema")
 
 def global_value(rt: Runtime, name: str) -> Any:
     """Resolve a global name to a built-in, a collection or a function, or return `UNBOUND`."""
-    module = MODULES.get("Credential" if name == "Credentials" else name)
-    if module is not None:
-        return module
-    found = GLOBALS.get(name)
+    found = rt.schema.bindings.get(name)
     if found is not None:
         return found
-    definition = rt.schema.names.get(name)
-    if definition is None:
-        return UNBOUND
-    if isinstance(definition, CollectionDefinition):
-        return Collection(definition.id, name)
-    return UserFunction(definition, name, rt.context)
+    found = MODULES.get("Credential" if name == "Credentials" else name) or GLOBALS.get(name)
+    if found is None:
+        definition = rt.schema.names.get(name)
+        if definition is None:
+            return UNBOUND
+        if not isinstance(definition, CollectionDefinition):
+            return UserFunction(definition, name, rt.context)  # It carries the caller's privileges.
+        found = Collection(definition.id, name)
+    rt.schema.bindings[name] = found
+    return found
 
 
 def unbound_variable(name: str) -> QueryError:

@@ -24,9 +24,18 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.errors import permission_denied
-from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, LambdaCode, ReadTime, Runtime
+from faunadb.fql.runtime.state import (
+    READ,
+    SERVER_ROLES,
+    Context,
+    Doc,
+    Lambda,
+    LambdaCode,
+    ReadTime,
+    Runtime,
+)
 from faunadb.fql.runtime.view import Document
-from faunadb.model.schema import FunctionDefinition, Schema, SystemCollection
+from faunadb.model.schema import USER_COLLECTION_MIN, FunctionDefinition, Schema, SystemCollection
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
 ADMIN_ONLY_COLLECTIONS = frozenset(
@@ -83,7 +92,8 @@ def may_read(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
     without `history_read` could read history by calling a function with a role inside `at()`.
     """
     context = rt.context
-    if context.role != "admin" and not _may_read_version(rt, doc, document, at):
+    is_granted = context.role in SERVER_ROLES and document.coll >= USER_COLLECTION_MIN
+    if not is_granted and not _may_read_version(rt, doc, document, at):
         return False
     past = at if type(at) is ReadTime else rt.past_snapshot
     if past is not None and past.author is not context:

@@ -17,6 +17,7 @@ import base64
 import binascii
 import re
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Any
 
@@ -55,6 +56,8 @@ from faunadb.model.values import (
 NESTING_LEVELS_MAX = 250  # Within Python's recursion limit. Drivers send fewer than 20 levels.
 TIME_SENTINEL = b"\x00ts\x00"
 _RAW_TIME = msgspec.Raw(b'"' + TIME_SENTINEL + b'"')
+_EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)
+_DATETIME_US_MAX = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MICROSECOND
 _TOO_DEEP = "JSON exceeds nesting limit"
 _DIGITS = re.compile(r"[+-]?\d{1,20}", re.ASCII)
 
@@ -337,32 +340,46 @@ def _tagged(value: Any) -> Any:
 
 
 def _tagged_array(values: list[Any]) -> list[Any]:
-    if _UNTAGGED_TYPES.issuperset(map(type, values)):
-        return values
-    return [v if type(v) in _UNTAGGED_TYPES else _TAGGED[type(v)](v) for v in values]
+    for value in values:
+        if type(value) not in _UNTAGGED_TYPES:
+            return [v if type(v) in _UNTAGGED_TYPES else _TAGGED[type(v)](v) for v in values]
+    return values
 
 
 def _tagged_object(
     fields: dict[str, Any], metadata: dict[str, Any] | None = None
 ) -> dict[str, Any]:
-    """Encode an object. `metadata` holds fields that come first and are already encoded."""
-    encoded = fields.copy() if metadata is None else metadata | fields
+    """Encode an object. `metadata` holds fields that come first, and is extended with `fields`."""
+    encoded = {} if metadata is None else metadata
     for key, value in fields.items():
-        if type(value) not in _UNTAGGED_TYPES:
-            encoded[key] = _TAGGED[type(value)](value)
+        kind = type(value)
+        if kind in _UNTAGGED_TYPES:
+            encoded[key] = value
+        elif kind is int and INT_MIN <= value <= INT_MAX:
+            encoded[key] = {"@int": f"{value}"}
+        else:
+            encoded[key] = _TAGGED[kind](value)
     if "@" in "".join(fields) and any(key[:1] == "@" for key in fields):
         return {"@object": encoded}
     return encoded
 
 
 def _ts(ts: int | None) -> Any:
-    return _RAW_TIME if ts is None else format_nanos(ts * 1000)
+    """Return the time of a version, given in microseconds, for the JSON encoder."""
+    if ts is None:
+        return _RAW_TIME
+    if ts % 1000 and 0 < ts <= _DATETIME_US_MAX:
+        return _EPOCH + _MICROSECOND * ts  # The encoder formats it with six fractional digits.
+    return format_nanos(ts * 1000)
 
 
 def _tagged_document(doc: DocumentResult) -> dict[str, Any]:
-    metadata: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
-    metadata["coll"] = {"@mod": _unqualified(doc.coll)}
-    metadata["ts"] = {"@time": _ts(doc.ts)}
+    key, identifier = ("name", doc.name) if doc.id is None else ("id", f"{doc.id}")
+    metadata = {
+        key: identifier,
+        "coll": {"@mod": _unqualified(doc.coll)},
+        "ts": {"@time": _ts(doc.ts)},
+    }
     if doc.ttl is not None:
         metadata["ttl"] = {"@time": format_time(doc.ttl)}
     return {"@doc": _tagged_object(doc.fields, metadata)}
@@ -383,7 +400,7 @@ def _token(token: TokenResult) -> Any:
 
 
 def _page(page: PageResult, encode: Callable[[Any], Any]) -> dict[str, Any]:
-    encoded: dict[str, Any] = {"data": [encode(value) for value in page.data]}
+    encoded: dict[str, Any] = {"data": encode(page.data)}
     if page.after is not None:
         encoded["after"] = _token(page.after)
     return encoded
@@ -409,7 +426,7 @@ _TAGGED: dict[type, Callable[[Any], Any]] = {
     ModuleResult: lambda value: {"@mod": _unqualified(value.name)},
     IdResult: lambda value: str(value.id),
     TokenResult: _token,
-    PageResult: lambda value: {"@set": _page(value, _tagged)},
+    PageResult: lambda value: {"@set": _page(value, _tagged_array)},
     SetTokenResult: lambda value: {"@set": _token(value.cursor)},
     EventSourceResult: lambda value: {"@stream": _token(value.token)},
     OpaqueResult: lambda value: value.text,

@@ -24,20 +24,23 @@ class TimeLimit:
     moment, and a short query should not move to a worker because of that.
     """
 
-    __slots__ = ("_has_overrun", "_now_s", "_until_s")
+    __slots__ = ("_has_overrun", "_now_s", "until_s")
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._until_s = now_s() + TIME_ON_LOOP_S
+        self.until_s = now_s() + TIME_ON_LOOP_S
         self._has_overrun = False
 
     def check(self) -> None:
         """Raise `OverBudget` if the time has run out for the second time."""
-        now_s = self._now_s()
-        if now_s >= self._until_s:
-            if self._has_overrun:
-                raise OverBudget("time")
-            self._has_overrun, self._until_s = True, now_s + TIME_ON_LOOP_S
+        if (now_s := self._now_s()) >= self.until_s:
+            self.overrun(now_s)
+
+    def overrun(self, now_s: float) -> None:
+        """Restart the limit, or raise `OverBudget` if that has been done before."""
+        if self._has_overrun:
+            raise OverBudget("time")
+        self._has_overrun, self.until_s = True, now_s + TIME_ON_LOOP_S
 
 
 class MeteredReader:
@@ -46,13 +49,13 @@ class MeteredReader:
     `budget` is the step budget of the same evaluation. It shares the time limit.
     """
 
-    __slots__ = ("_check_time", "_keys_left", "_reader", "budget")
+    __slots__ = ("_keys_left", "_limit", "_now_s", "_reader", "budget")
 
     def __init__(self, reader: Reader, now_s: Callable[[], float]) -> None:
-        self._reader = reader
+        self._reader, self._now_s = reader, now_s
         self._keys_left = KEYS_ON_LOOP
-        self._check_time = TimeLimit(now_s).check
-        self.budget = Budget(STEPS_ON_LOOP, check_time=self._check_time)
+        self._limit = TimeLimit(now_s)
+        self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
 
     def get(self, key: bytes) -> bytes | None:
         found = self._reader.get(key)
@@ -76,4 +79,5 @@ class MeteredReader:
         self._keys_left -= 1 + len(value) // BYTES_PER_KEY
         if self._keys_left < 0:
             raise OverBudget("keys")
-        self._check_time()
+        if (now_s := self._now_s()) >= self._limit.until_s:
+            self._limit.overrun(now_s)

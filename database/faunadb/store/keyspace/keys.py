@@ -23,7 +23,8 @@ Note: `after` relies on the fact that no prefix is the beginning of another pref
 
 import hashlib
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from faunadb.model.codec import encode_value
 from faunadb.model.values import Value
@@ -49,8 +50,16 @@ _SCHEMA = struct.Struct(">cI")
 _COLL = struct.Struct(">cII")
 _DOC = struct.Struct(">cIIQ")
 _U64 = struct.Struct(">Q")
+_CONTAINERS = frozenset({dict, list})
 _HASHER = hashlib.blake2b(digest_size=HASH_BYTES)
-_AFTER = b"\xff" * (SUFFIX_BYTES + 1)
+AFTER = b"\xff" * (SUFFIX_BYTES + 1)  # Sorts after every suffix.
+
+# Every query builds these prefixes, so they call `struct` without a Python frame. The arguments are
+# the scope, then the ID of the collection or index, then the ID of the document.
+schema_prefix: Callable[[int], bytes] = partial(_SCHEMA.pack, SCHEMA)
+collection_prefix: Callable[[int, int], bytes] = partial(_COLL.pack, DOCUMENTS)
+index_prefix: Callable[[int, int], bytes] = partial(_COLL.pack, INDEXES)
+document_prefix: Callable[[int, int, int], bytes] = partial(_DOC.pack, DOCUMENTS)
 
 
 def suffix(ts: int) -> bytes:
@@ -63,30 +72,14 @@ def key_ts(key: bytes) -> int:
     return TS_MAX - int.from_bytes(key[-SUFFIX_BYTES:], "big")
 
 
-def schema_prefix(scope: int) -> bytes:
-    return _SCHEMA.pack(SCHEMA, scope)
-
-
 def usage_key(scope: int) -> bytes:
     return _SCHEMA.pack(b"c", scope)
-
-
-def collection_prefix(scope: int, coll: int) -> bytes:
-    return _COLL.pack(b"d", scope, coll)
-
-
-def document_prefix(scope: int, coll: int, doc_id: int) -> bytes:
-    return _DOC.pack(b"d", scope, coll, doc_id)
 
 
 def parse_document_prefix(prefix: bytes) -> tuple[int, int, int]:
     """Return the (scope, collection ID, document ID) in a document's prefix."""
     _, scope, coll, doc_id = _DOC.unpack(prefix)
     return scope, coll, doc_id
-
-
-def index_prefix(scope: int, index: int) -> bytes:
-    return _COLL.pack(b"i", scope, index)
 
 
 def key_owner(key: bytes) -> tuple[int, int]:
@@ -105,6 +98,8 @@ def encoded_terms(terms: Sequence[Value]) -> bytes:
     """Encode terms canonically: 1, 1.0 and "1" differ, but the order of object fields is
     ignored.
     """
+    if _CONTAINERS.isdisjoint(map(type, terms)):
+        return encode_value([*terms])
     return encode_value([*map(canonical, terms)])
 
 
@@ -137,7 +132,7 @@ def entry_doc_id(prefix: bytes) -> int:
 
 def after(prefix: bytes) -> bytes:
     """Return a key after every version of `prefix` and before the next prefix."""
-    return prefix + _AFTER
+    return prefix + AFTER
 
 
 def successor(start: bytes) -> bytes:

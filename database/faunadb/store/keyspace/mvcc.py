@@ -18,13 +18,14 @@ whether a version is visible.
 
 import struct
 from collections.abc import Iterator
+from typing import TypeVar
 
 import msgspec
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.values import Fields, Time, Value, resolved
-from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, suffix
+from faunadb.store.keyspace.keys import AFTER, SUFFIX_BYTES, TS_MAX, after, suffix
 from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
@@ -42,10 +43,13 @@ PAYLOAD_OFFSETS = {
     _IMPORTED_UNTIL: 1 + _TTL.size + _ORIGINAL_TS.size,
 }
 _SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
+NO_VALUES = b"\x01\x90"  # An entry without a TTL in an index without values.
 PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
+_EXTENSION = PLACEHOLDER[0]
 BUFFERED = suffix(TS_MAX)  # The key suffix of a query's own write, which has no timestamp yet.
 _PREFIX, _SUFFIX = slice(-SUFFIX_BYTES), slice(-SUFFIX_BYTES, None)  # The two parts of a key.
-_unpack_suffix = struct.Struct(">Q").unpack_from
+_pack_suffix, _unpack_suffix = struct.Struct(">Q").pack, struct.Struct(">Q").unpack_from
+_Payload = TypeVar("_Payload", Fields, list[Value])
 
 Pair = tuple[bytes, bytes]  # The key of a version, including its suffix, and the encoded version.
 
@@ -129,11 +133,11 @@ def decode_original_ts(raw: bytes) -> int | None:
     return int(_ORIGINAL_TS.unpack_from(raw, PAYLOAD_OFFSETS[raw[0]] - _ORIGINAL_TS.size)[0])
 
 
-def decode_payload(raw: bytes, ts: int | None) -> Value:
+def decode_payload(raw: bytes, ts: int | None, kind: type[_Payload]) -> _Payload:
     """Decode a live version, replacing `TransactionTime` with `ts` unless that is None.
 
-    Raises `Malformed` if the version is corrupt, and `stack_overflow` if decoding exhausts the
-    stack.
+    `kind` is `dict` for a document and `list` for an index entry. Raises `Malformed` if the version
+    is corrupt, and `stack_overflow` if decoding exhausts the stack.
     """
     offset = PAYLOAD_OFFSETS.get(raw[0]) if raw else None
     if offset is None:
@@ -147,30 +151,27 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
                 "stack_overflow", "The call stack is too deep to read a document."
             ) from error
         raise
-    if ts is not None and raw.find(PLACEHOLDER) >= 0:  # Faster than `in` for bytes.
-        return resolved(value, Time.from_micros(ts))
+    # A search for one byte is several times faster, and `find` is faster than `in` for three.
+    if ts is not None and _EXTENSION in raw and raw.find(PLACEHOLDER) >= 0:
+        value = resolved(value, Time.from_micros(ts))
+    if type(value) is not kind:
+        raise Malformed(f"a stored version holds a {type(value).__name__}, not a {kind.__name__}")
     return value
 
 
 def decode_fields(raw: bytes, ts: int | None) -> Fields:
     """Decode the fields of a document. Raises `Malformed` if the version is corrupt."""
-    value = decode_payload(raw, ts)
-    if not isinstance(value, dict):
-        raise Malformed("a stored document is not an object")
-    return value
+    return decode_payload(raw, ts, dict)
 
 
 def decode_values(raw: bytes, ts: int | None) -> list[Value]:
     """Decode the covered values of an index entry. Raises `Malformed` if the version is corrupt."""
-    value = decode_payload(raw, ts)
-    if not isinstance(value, list):
-        raise Malformed("a stored index entry is not an array")
-    return value
+    return decode_payload(raw, ts, list)
 
 
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
     """Return the newest version of `prefix` at or before `ts`, even if it is deleted or expired."""
-    found = reader.first(prefix + suffix(ts), after(prefix))
+    found = reader.first(prefix + _pack_suffix(TS_MAX - ts), prefix + AFTER)
     if found is None:
         return None
     return Version(prefix, TS_MAX - _unpack_suffix(found[0], -SUFFIX_BYTES)[0], found[1])

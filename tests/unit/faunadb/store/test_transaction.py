@@ -103,7 +103,8 @@ def model_column(data: Fields, name: str, mva: bool) -> list[Value]:
 def scan(
     view: QueryView, index: IndexDefinition, terms: list[Value], **options: bool
 ) -> list[Entry]:
-    return [(entry.values, entry.id) for entry in view.scan_index(index, 1024, terms, **options)]  # type: ignore[arg-type]
+    rows = view.index_rows(index, 1024, terms, **options)  # type: ignore[arg-type]
+    return [(entry.values, entry.id) for entry in rows.entries(1024)]
 
 
 def check(view: QueryView, documents: dict[int, Fields]) -> None:
@@ -130,12 +131,12 @@ def check_pages(
     """Assert that a scan can resume from every entry, in both directions."""
     for position, (values, doc_id) in enumerate(expected):
         bound = Bound(values, doc_id, exclusive=True)
-        rest = view.scan_index(index, 1024, terms, lower=bound)
+        rest = view.index_rows(index, 1024, terms, lower=bound).entries(1024)
         assert expected[position + 1 :] == [(entry.values, entry.id) for entry in rest]
-        before = view.scan_index(index, 1024, terms, upper=bound, reverse=True)
+        before = view.index_rows(index, 1024, terms, upper=bound, reverse=True).entries(1024)
         assert expected[:position][::-1] == [(entry.values, entry.id) for entry in before]
         same = Bound(values, doc_id)
-        only = view.scan_index(index, 1024, terms, lower=same, upper=same)
+        only = view.index_rows(index, 1024, terms, lower=same, upper=same).entries(1024)
         assert [expected[position]] == [(entry.values, entry.id) for entry in only]
 
 
@@ -193,7 +194,11 @@ def test_index_range_is_inclusive_and_accepts_value_prefix(a: str) -> None:
     harness.run(fill)
 
     def between(lower: Bound | None, upper: Bound | None) -> list[tuple[Value, ...]]:
-        found = harness.view().scan_index(coll.indexes[0], 1024, [], lower=lower, upper=upper)
+        found = (
+            harness.view()
+            .index_rows(coll.indexes[0], 1024, [], lower=lower, upper=upper)
+            .entries(1024)
+        )
         return [entry.values for entry in found]
 
     assert [(2, a), (2, b), (1, a), (1, b)] == between(Bound((2,)), None)
@@ -215,7 +220,7 @@ def test_array_upper_bound_is_prefix() -> None:
             view.put(coll, number, {"name": array}, None)
 
     harness.run(fill)
-    found = harness.view().scan_index(coll.indexes[0], 1024, [], upper=Bound(([1],)))
+    found = harness.view().index_rows(coll.indexes[0], 1024, [], upper=Bound(([1],))).entries(1024)
     assert [([1],), ([1, 2],)] == [entry.values for entry in found]
 
 
@@ -324,7 +329,9 @@ def test_own_write_has_no_timestamp_before_commit() -> None:
     (entry,) = view.scan_index(coll.indexes[0], 1024, [])
     assert ((TRANSACTION_TIME,), None) == (entry.values, entry.ts)
     bound = Bound((TRANSACTION_TIME,))
-    assert [entry] == list(view.scan_index(coll.indexes[0], 1024, [], lower=bound, upper=bound))
+    assert [entry] == list(
+        view.index_rows(coll.indexes[0], 1024, [], lower=bound, upper=bound).entries(1024)
+    )
     view.delete(coll, 1)
     assert [] == list(view.scan_index(coll.indexes[0], 1024, []))
 
