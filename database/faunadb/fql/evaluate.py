@@ -173,10 +173,11 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
     if kind in _UNCONVERTED_TYPES:
         return value
     if kind is dict:
-        return {
-            key: item if type(item) in _UNCONVERTED_TYPES else decode_argument(rt, item)
-            for key, item in value.items()
-        }
+        fields = value.copy()
+        for key, item in value.items():
+            if type(item) not in _UNCONVERTED_TYPES:
+                fields[key] = decode_argument(rt, item)
+        return fields
     if kind is list:
         if _UNCONVERTED_TYPES.issuperset(map(type, value)):
             return value

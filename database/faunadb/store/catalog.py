@@ -141,7 +141,7 @@ class CatalogWriter(Generic[ViewT]):
         prefix = keys.document_prefix(buffer.scope, coll, doc_id)
         state = self._written.get(prefix)
         if state is None:
-            state = self._written[prefix] = WrittenDocument(buffer.current(prefix), {}, [])
+            state = self._written[prefix] = WrittenDocument(buffer.current(prefix))
         state.deleted = raw is None
         before = buffer.own.get(prefix) or state.base
         growth = definition_bytes(coll, raw or b"") - definition_bytes(
@@ -155,7 +155,7 @@ class CatalogWriter(Generic[ViewT]):
             raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
         never_stored = raw is None and (state.base is None or state.base.deleted)
         state.replace(
-            buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}
+            buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}, {}
         )
         buffer.schema_changed |= bumps_schema(coll)
 

@@ -5,9 +5,12 @@ it. Each write therefore replaces the query's earlier write of that document, an
 entries are compared with those of the version that existed before the query.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.model.schema import Document
 from faunadb.model.values import Fields, Time
 from faunadb.store.buffer import Buffer
 from faunadb.store.index_entries import Entry
@@ -23,21 +26,27 @@ class WrittenDocument(msgspec.Struct):
     """The state of one document that the current query has written."""
 
     base: Version | None  # The version before the query, or None if there was none.
-    base_entries: dict[bytes, Entry]  # The index entries of `base`, by prefix.
-    own: list[bytes]  # The prefixes that the latest write of the document put into the buffer.
+    own: Sequence[bytes] = ()  # The prefixes that the latest write put into the buffer.
+    indexed: Document | None = None  # The decoded `base`, if it can have index entries.
     deleted: bool = False
 
     def replace(
-        self, buffer: Buffer, prefix: bytes, version: Entry | None, entries: dict[bytes, Entry]
+        self,
+        buffer: Buffer,
+        prefix: bytes,
+        version: Entry | None,
+        base_entries: dict[bytes, Entry],
+        entries: dict[bytes, Entry],
     ) -> None:
         """Replace the buffered write with `version` and the index entries that differ from `base`.
 
         `version` is None if nothing needs to be stored, because the query deleted a document
-        that it had created. `entries` holds all index entries of the new version and is modified.
+        that it had created. `base_entries` and `entries` are those of `base` and of the new
+        version, in the indexes in which they can differ. `entries` is modified.
         """
         if self.own:
             buffer.discard_writes(self.own)
-        for entry_prefix, before in self.base_entries.items():
+        for entry_prefix, before in base_entries.items():
             if entry_prefix not in entries:
                 entries[entry_prefix] = Entry(mvcc.DELETED, None)
             elif entries[entry_prefix].raw == before.raw:

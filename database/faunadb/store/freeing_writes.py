@@ -17,8 +17,15 @@ from faunadb.store.schema import collection_definition, visible
 
 def only_frees_space(buffer: Buffer) -> bool:
     """Return True if the buffered writes only let data go, or if there are none."""
-    if not buffer.schema_changed:
-        return all(entry.raw == mvcc.DELETED for entry in buffer.own.values())
+    if buffer.schema_changed:
+        return _schema_change_frees_space(buffer)
+    for entry in buffer.own.values():  # noqa: SIM110 - faster than all() for a few writes
+        if entry.raw != mvcc.DELETED:
+            return False
+    return True
+
+
+def _schema_change_frees_space(buffer: Buffer) -> bool:
     frees = False
     for prefix, entry in buffer.own.items():
         if entry.raw == mvcc.DELETED:

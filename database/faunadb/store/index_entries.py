@@ -21,12 +21,12 @@ import msgspec
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
-from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Path
-from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, flattened, resolved
+from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, IndexStatus, Path
+from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened, resolved
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
-from faunadb.store.keyspace.mvcc import PLACEHOLDER, encode_version
+from faunadb.store.keyspace.mvcc import NO_VALUES, PLACEHOLDER, encode_version
 
 Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 
@@ -62,6 +62,11 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     deferred: DeferredKey | None
 
 
+_ENTRY_WITHOUT_VALUES = Entry(NO_VALUES, None)
+_SINGLE_TERMS = frozenset({str, int, float, bool, bytes, Time, Date, Ref})  # Encoded as they are.
+_COMPLETE = IndexStatus.COMPLETE  # Looking up an enum member takes as long as a call.
+
+
 def _resolved(encoded: bytes, time: Time) -> list[Value]:
     value = resolved(decode_value(encoded), time)
     if not isinstance(value, list):
@@ -93,6 +98,33 @@ def check_collation(index: IndexDefinition) -> None:
         )
 
 
+def affected_indexes(
+    coll: CollectionDefinition, old: Document, new: Document
+) -> Sequence[IndexDefinition]:
+    """Return the indexes whose entries must be computed to replace the version `old` with `new`.
+
+    The others provably keep their entries. A unique index is always included, because an earlier
+    write of the query may have released its entry. So is an index that is being built, which may
+    not be able to hold `old`.
+    """
+    if coll.computed_fields or old.ttl != new.ttl:
+        return coll.maintained_indexes
+    affected = []
+    for index in coll.maintained_indexes:
+        check_collation(index)
+        names = index.field_names
+        if (
+            names is None
+            or index.unique
+            or index.status is not _COMPLETE
+            # Equality would confuse 1, 1.0 and true.
+            or encode_value([*map(old.data.get, names)])
+            != encode_value([*map(new.data.get, names)])
+        ):
+            affected.append(index)
+    return affected
+
+
 def compute_entries(
     context: IndexContext, index: IndexDefinition, document: Document
 ) -> dict[bytes, Entry]:
@@ -111,6 +143,18 @@ def entries_for(
     context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
 ) -> dict[bytes, Entry]:
     """Return the result of `compute_entries` for a document that has `row` at `index.paths`."""
+    if row and not index.values and ttl is None and _SINGLE_TERMS.issuperset(map(type, row)):
+        encoded = encode_value(row)
+        if len(encoded) <= INDEX_KEY_BYTES_MAX:
+            head = keys.index_prefix(context.scope, index.id) + keys.digest(encoded)
+            return {keys.entry_prefix(head, b"", doc_id): _ENTRY_WITHOUT_VALUES}
+    return _combined_entries(context, index, row, doc_id, ttl)
+
+
+def _combined_entries(
+    context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
+) -> dict[bytes, Entry]:
+    """Return an entry for each combination of the terms and values in `row`."""
     check_collation(index)
     term_count = len(index.terms)
     terms: Iterable[Sequence[Value]] = (row[:term_count],)

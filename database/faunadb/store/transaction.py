@@ -44,6 +44,7 @@ from faunadb.store.index_entries import (
     Compute,
     Entry,
     IndexContext,
+    affected_indexes,
     check_collation,
     compute_entries,
 )
@@ -372,10 +373,11 @@ class QueryView:
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         state = self._begin_write(coll, prefix)
         state.deleted = False
-        entries = self._entries(
-            coll, Document(coll.id, doc_id, None, data, ttl), state.base_entries
-        )
-        state.replace(self._buffer, prefix, Entry(raw, None), entries)
+        old, new = state.indexed, Document(coll.id, doc_id, None, data, ttl)
+        indexes = coll.maintained_indexes if old is None else affected_indexes(coll, old, new)
+        before = {} if old is None else self._entries(coll, indexes, old)
+        entries = self._entries(coll, indexes, new, before)
+        state.replace(self._buffer, prefix, Entry(raw, None), before, entries)
 
     def put_imported(
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
@@ -400,7 +402,9 @@ class QueryView:
         state = self._begin_write(coll, prefix)
         state.deleted = True
         never_stored = state.base is None or state.base.deleted
-        state.replace(self._buffer, prefix, None if never_stored else Entry(mvcc.DELETED, None), {})
+        old, version = state.indexed, None if never_stored else Entry(mvcc.DELETED, None)
+        before = {} if old is None else self._entries(coll, coll.maintained_indexes, old)
+        state.replace(self._buffer, prefix, version, before, {})
 
     def new_id(self) -> int:
         """Generate a time-ordered ID that no other process generates."""
@@ -418,25 +422,26 @@ class QueryView:
             prefix = keys.document_prefix(buffer.scope, coll, doc_id)
             if buffer.is_unused(prefix, end):
                 # Record the absence, so that the write that follows skips a second lookup.
-                self._written[prefix] = WrittenDocument(None, {}, [])
+                self._written[prefix] = WrittenDocument(None)
                 return doc_id
 
     def _begin_write(self, coll: CollectionDefinition, prefix: bytes) -> WrittenDocument:
         state = self._written.get(prefix)
         if state is None:
             base = self._buffer.current(prefix)
-            state = self._written[prefix] = WrittenDocument(base, {}, [])
+            state = self._written[prefix] = WrittenDocument(base)
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
-                state.base_entries = self._entries(coll, decode_document(base, coll))
+                state.indexed = decode_document(base, coll)
         return state
 
     def _entries(
         self,
         coll: CollectionDefinition,
+        indexes: Sequence[IndexDefinition],
         document: Document,
         stored: dict[bytes, Entry] | None = None,
     ) -> dict[bytes, Entry]:
-        """Return the index entries of a version.
+        """Return the entries of a version in `indexes`.
 
         Unless `stored` is None, check the unique constraints. It holds the document's entries from
         before the query.
@@ -447,7 +452,7 @@ class QueryView:
         entries: dict[bytes, Entry] = {}
         by_index = []
         context = IndexContext(self.schema.scope, coll, self._compute, self._buffer.ts)
-        for index in coll.maintained_indexes:
+        for index in indexes:
             found = compute_entries(context, index, document)
             if coll.computed_fields and document.ts is None:
                 self._check_time_independent(context, index, document, found)
@@ -457,7 +462,7 @@ class QueryView:
         if by_index:
             check_unique(document.id, by_index, stored or {}, self._buffer)
         if (staged := coll.staged) is not None and staged.indexes:
-            entries |= self._entries(staged, as_staged(staged, document))
+            entries |= self._entries(staged, staged.maintained_indexes, as_staged(staged, document))
         return entries
 
     def _check_time_independent(

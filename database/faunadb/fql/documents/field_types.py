@@ -1,14 +1,18 @@
 """Enforcement of a collection's field types, and evaluation of default values.
 
-`type_errors` finds the mismatches. This module turns them into `constraint_failures`.
+The fields of a collection are compiled once into a `FieldPlan`. For a value that the plan does not
+accept, `type_errors` finds the mismatches, and this module turns them into `constraint_failures`.
 
 Note: a missing field is checked as null. Stored objects never contain null fields.
 """
 
 from typing import Any
 
+import msgspec
+
 from faunadb.cache import MEMO, code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
+from faunadb.fql.documents.field_checks import Check, compile_check
 from faunadb.fql.documents.type_errors import find_field_mismatches, find_mismatches
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
 from faunadb.fql.runtime.display import type_name
@@ -35,24 +39,53 @@ def _stored_type(rt: Runtime, text: str) -> Type:
     return parsed_type(text)
 
 
-def _field_types(rt: Runtime, definition: CollectionDefinition) -> dict[str, Type]:
-    """Return the type of each defined field. A query looks them up once for each definition."""
-    known = rt.field_types.get(definition.id)
+class FieldPlan(msgspec.Struct, frozen=True):
+    """The defined fields of a collection, compiled for writes."""
+
+    types: dict[str, Type]
+    checks: dict[str, Check]
+    with_defaults: tuple[FieldDefinition, ...]  # Those that have a default or may contain one.
+
+    def steps_if_valid(self, stored: Fields, wildcard: Check | None) -> int:
+        """Return the steps for checking a document, or 0 if it is not known to be valid."""
+        total, checks = 0, self.checks
+        for name in checks if stored.keys() <= checks.keys() else {**stored, **checks}:
+            check = checks.get(name, wildcard)
+            if check is None or not (steps := check(stored.get(name))):
+                return 0
+            total += steps
+        return total
+
+
+def _field_plan(rt: Runtime, definition: CollectionDefinition) -> FieldPlan:
+    """Return the plan of a collection with fields. A query looks it up once for each definition."""
+    known = rt.field_plans.get(definition.id)
     if known is None or known[0] is not definition:
-        known = rt.field_types[definition.id] = definition, _parsed_fields(rt, definition.fields)
-    return known[1]
+        known = rt.field_plans[definition.id] = definition, _compiled_fields(rt, definition.fields)
+    plan: FieldPlan = known[1]
+    return plan
 
 
-def _parsed_fields(rt: Runtime, fields: tuple[FieldDefinition, ...]) -> dict[str, Type]:
-    """Parse the types of `fields`, with caching between queries."""
-    key = _parsed_fields, fields
-    types: dict[str, Type] | None = MEMO.get(key)
-    if types is None:
+def _compiled_fields(rt: Runtime, fields: tuple[FieldDefinition, ...]) -> FieldPlan:
+    """Compile `fields`, with caching between queries."""
+    key = _compiled_fields, rt.schema.scope, fields
+    plan: FieldPlan | None = MEMO.get(key)
+    if plan is None:
         types = {field.name: _stored_type(rt, field.signature) for field in fields}
+        plan = FieldPlan(
+            types,
+            {field.name: _compiled_check(field.signature) for field in fields},
+            tuple(f for f in fields if f.default is not None or type(types[f.name]) is TypeObject),
+        )
         size_bytes = sum(code_bytes(f.signature) + text_bytes(f.name, f.default) for f in fields)
         if size_bytes < MEMO.bytes_max // 16:  # otherwise it would evict too many others
-            MEMO.put(key, types, size_bytes)
-    return types
+            MEMO.put(key, plan, size_bytes)
+    return plan
+
+
+@memoized(code_bytes)
+def _compiled_check(text: str) -> Check:
+    return compile_check(parsed_type(text))
 
 
 def check_fields(
@@ -63,9 +96,15 @@ def check_fields(
     """
     if not definition.fields:
         return []
-    field_types = _field_types(rt, definition)
-    wildcard = None if definition.wildcard is None else _stored_type(rt, definition.wildcard)
-    mismatches = find_field_mismatches(rt, field_types, wildcard, stored, ())
+    plan = _field_plan(rt, definition)
+    wildcard = check_others = None
+    if definition.wildcard is not None:
+        wildcard = _stored_type(rt, definition.wildcard)
+        check_others = _compiled_check(definition.wildcard)
+    if steps := plan.steps_if_valid(stored, check_others):
+        rt.charge(steps)
+        return []
+    mismatches = find_field_mismatches(rt, plan.types, wildcard, stored, ())
     rt.charge(TYPE_ERROR_STEPS * len(mismatches))
     return [
         (
@@ -98,10 +137,10 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     defaults.
     """
     filled = dict(provided)
-    field_types = _field_types(rt, definition) if definition.fields else {}
-    for field in definition.fields:
+    plan = _field_plan(rt, definition)
+    for field in plan.with_defaults:
         field_path = (field.name,)
-        field_type = field_types[field.name]
+        field_type = plan.types[field.name]
         if field.name not in provided and field.default is not None:
             source = f"*field:{definition.name}:{field.name}*"
             filled[field.name] = default_value(rt, field.default, source, field_path)

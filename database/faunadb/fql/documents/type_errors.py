@@ -92,7 +92,7 @@ def find_mismatches(rt: Runtime, expected: Type, value: Any, path: Path) -> list
     rt.charge(1)
     if type(expected) is TypeName and expected.name in SCALARS and SCALARS[expected.name](value):
         return []
-    if variants := _variants(expected):
+    if variants := union_variants(expected):
         attempts = []
         for variant in variants:
             attempts.append(find_mismatches(rt, variant, value, path))
@@ -188,7 +188,7 @@ def _collection_id(rt: Runtime, type_name: str) -> int | None:
 # ---------------------------------------------------------------- unions
 
 
-def _variants(node: Type) -> tuple[Type, ...]:
+def union_variants(node: Type) -> tuple[Type, ...]:
     """Return the variants of a union, or () for any other type.
 
     `T?` is short for `T | Null`, and `Ref<C>` for `C | NullC`.
@@ -196,7 +196,7 @@ def _variants(node: Type) -> tuple[Type, ...]:
     if isinstance(node, TypeUnion):
         return node.members
     if isinstance(node, TypeNullable):
-        return (*(_variants(node.base) or (node.base,)), TypeName("Null", node.span))
+        return (*(union_variants(node.base) or (node.base,)), TypeName("Null", node.span))
     match node:
         case TypeApplication(name="Ref", arguments=(TypeName() as collection,)):
             return (collection, TypeName(f"Null{collection.name}", node.span))
@@ -264,7 +264,7 @@ def _required_fields(candidates: list[list[TypeMismatch]], path: Path) -> list[T
 
 def type_text(node: Type) -> str:
     """Format a type for an error message: without defaults, and with `T?` written out."""
-    if variants := _variants(node):
+    if variants := union_variants(node):
         return " | ".join(map(type_text, variants))
     if isinstance(node, TypeObject):
         entries = [(_key_text(field.key), type_text(field.type)) for field in node.fields]

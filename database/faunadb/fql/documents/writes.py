@@ -333,7 +333,7 @@ def put(
 def _extra_mva_entries(definition: CollectionDefinition, stored: Any) -> int:
     """Return how many additional index entries multi-value attributes (arrays) produce."""
     found = 0
-    for index in definition.indexes:
+    for index in definition.mva_indexes:
         count = 1
         for path in index.paths:
             if path.mva and type(items := reduce(_child_value, path.parts, stored)) is list:

@@ -179,7 +179,8 @@ def may_read_any(rt: Runtime, coll: int, at: int | None) -> bool:
 
 def require_privilege(rt: Runtime, action: str, coll: int) -> None:
     """Raise `permission_denied` unless a role grants `action`, with or without a predicate."""
-    if not _collection_grant(rt, action, coll).never:
+    grant = _collection_grant(rt, action, coll)
+    if grant.always or grant.predicates:
         return
     if action == "create_with_id" and not _collection_grant(rt, "history_write", coll).never:
         return  # `history_write` also allows choosing a document's ID.

@@ -457,9 +457,7 @@ class Runtime:
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.
     # The cache of `documents.field_types`, by collection ID.
-    field_types: dict[int, tuple[CollectionDefinition, dict[str, Any]]] = field(
-        default_factory=dict
-    )
+    field_plans: dict[int, tuple[CollectionDefinition, Any]] = field(default_factory=dict)
     has_secrets: bool | None = None  # The cache of `identities`.
 
     def __post_init__(self) -> None:

@@ -66,10 +66,14 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
         return fields
     if kind is list:
         rt.charge(1 + (len(value) >> 2))
-        return [
-            to_stored(rt, item, (*path, index), keep_nulls=keep_nulls)
-            for index, item in enumerate(value)
-        ]
+        items = value.copy()
+        for index, item in enumerate(value):
+            kind = type(item)
+            if not (
+                kind in _UNCHANGED_TYPES or (kind is str and len(item) <= 64 and item.isascii())
+            ):
+                items[index] = to_stored(rt, item, (*path, index), keep_nulls=keep_nulls)
+        return items
     if kind is Doc and value.name is None:
         return Ref(value.coll, value.id)
     if kind is Doc and value.stored_as is not None:
@@ -80,15 +84,13 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
 def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
     """Remove null fields at any depth. Nulls in arrays are kept only if `in_arrays` is true."""
     if type(value) is dict:
-        if NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value.values())):
-            return value.copy()
-        return {
-            key: without_nulls(item, in_arrays=in_arrays)
-            if type(item) in NULL_OR_CONTAINER_TYPES
-            else item
-            for key, item in value.items()
-            if item is not None
-        }
+        fields = value.copy()
+        for key, item in value.items():
+            if item is None:
+                del fields[key]
+            elif type(item) in NULL_OR_CONTAINER_TYPES:
+                fields[key] = without_nulls(item, in_arrays=in_arrays)
+        return fields
     if type(value) is list:
         if NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value)):
             return value
