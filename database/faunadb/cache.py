@@ -13,6 +13,7 @@ import string
 import sys
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from functools import wraps
 from typing import Any, Generic, TypeVar, TypeVarTuple
 
@@ -79,6 +80,14 @@ class SizedCache(Generic[K, V]):
         entries = self._entries
         while entries and (self.size_bytes > size_bytes or len(entries) > count):
             self.size_bytes -= entries.popitem(last=False)[1][1]
+
+
+@dataclass(slots=True)
+class LookupCounts:
+    """How often a cache had a usable entry, and how often it did not."""
+
+    hits: int = 0
+    misses: int = 0
 
 
 MEMO: SizedCache[Hashable, Any] = SizedCache(CACHE_BYTES_DEFAULT)

@@ -14,6 +14,7 @@ from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
 from mutation.node import MUTATIONS as NODE
+from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
 from mutation.state import MUTATIONS as STATE
 from mutation.transactions import MUTATIONS as TRANSACTIONS
@@ -27,6 +28,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *BATCHES,
     *DATABASES,
     *AUTHORIZATION,
+    *PREPARED,
     *BACKUPS,
 )
 

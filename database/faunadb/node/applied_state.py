@@ -494,19 +494,12 @@ class AppliedState:
             raise OverBudget  # a page takes too long for the event loop
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
-        prepared = self._engine.programs.prepare(
-            query,
-            view.schema,
-            budget,
-            typechecked=context.typechecked,
-            sees_schema=context.sees_schema,
-            is_last_use=True,
-        )
+        prepared = self._engine.programs.prepare(query, view.schema, budget, is_last_use=True)
         if isinstance(prepared, QueryResponse):
             return prepared
         if not prepared.program.read_only:
             return NotReadOnly()
-        return self._engine.evaluate(prepared, view, budget, context)
+        return self._engine.evaluate(query, prepared, view, budget, context)
 
     def _cached_changes(
         self,

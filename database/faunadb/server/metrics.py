@@ -195,6 +195,31 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
     yield storage
 
 
+def _cache_metrics(running: RunningMember) -> Iterator[Metric]:
+    programs, callers = running.engine.programs, running.engine.callers
+    yield _gauge(
+        "code_cache_bytes",
+        "Estimated memory of the cached queries and stored code.",
+        programs.size_bytes + MEMO.size_bytes,
+    )
+    yield _gauge(
+        "caller_cache_bytes", "Estimated memory of the cached callers.", callers.size_bytes
+    )
+    lookups = CounterMetricFamily(
+        "faunadb_cache_lookups",
+        "Hits and misses in the `program`, `type_check` and `caller` caches. Workers are excluded.",
+        labels=["cache", "result"],
+    )
+    for cache, counts in (
+        ("program", programs.program_lookups),
+        ("type_check", programs.verdict_lookups),
+        ("caller", callers.lookups),
+    ):
+        lookups.add_metric([cache, "hit"], float(counts.hits))
+        lookups.add_metric([cache, "miss"], float(counts.misses))
+    yield lookups
+
+
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.node.member
     core = member.core
@@ -222,11 +247,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Bounded-staleness reads that were served without contacting the leader.",
         member.router.stale_reads.served_total,
     )
-    yield _gauge(
-        "code_cache_bytes",
-        "Estimated memory of the cached queries and stored code.",
-        running.engine.programs.size_bytes + MEMO.size_bytes,
-    )
+    yield from _cache_metrics(running)
     yield _gauge(
         "members_diverged",
         "Members whose state hash differs from this member's.",

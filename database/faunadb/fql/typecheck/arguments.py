@@ -2,8 +2,12 @@
 
 The types omit the values themselves and the lengths of arrays. Requests that differ only in those
 have equal `ArgumentTypes`, so they can share one result of the type checker.
+
+The types are derived from an `ArgumentShapes`, which holds the same facts in plain tuples. It is
+much cheaper to build and to hash, so it serves as the cache key of each request.
 """
 
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -33,7 +37,6 @@ from faunadb.fql.typecheck.static_types import (
     tuple_of,
     union,
 )
-from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
 from faunadb.model.values import Date, Long, Time, Uuid
 
@@ -48,6 +51,7 @@ _SCALARS: dict[type, Type] = {
     Date: DATE,
     Uuid: Scalar("UUID"),
 }
+ArgumentShapes = tuple[tuple[Hashable, ...], tuple[tuple[str, Hashable], ...]]
 
 
 class ArgumentTypes(msgspec.Struct, frozen=True, gc=False):
@@ -57,30 +61,55 @@ class ArgumentTypes(msgspec.Struct, frozen=True, gc=False):
     variables: tuple[tuple[str, Type], ...] = ()
 
 
-def argument_types(request: DecodedQuery) -> ArgumentTypes:
+def argument_shapes(values: Sequence[Any], arguments: Mapping[str, Any]) -> ArgumentShapes:
+    """Return the shapes of a request's placeholder values and named arguments."""
+    variables = [(name, _shape(value, 0)) for name, value in arguments.items()] if arguments else ()
+    return _shapes(values, 0), tuple(variables)
+
+
+def argument_types(shapes: ArgumentShapes) -> ArgumentTypes:
     """Return the types of the values in a request. They do not depend on the schema."""
+    placeholders, variables = shapes
     return ArgumentTypes(
-        tuple([_value_type(value, 0) for value in request.values]),
-        tuple([(name, _value_type(value, 0)) for name, value in request.arguments.items()]),
+        tuple(map(_type, placeholders)), tuple([(name, _type(shape)) for name, shape in variables])
     )
 
 
-def _value_type(value: Any, depth: int) -> Type:
-    scalar = _SCALARS.get(type(value))
-    if scalar is not None:
-        return scalar
-    match value:
-        case float():
-            return NUMBER if value.is_integer() else DOUBLE  # 2.0 is a valid argument for an Int.
-        case list() if depth < DEPTH_MAX and len(value) < SIZE_MAX:
-            elements = dict.fromkeys([_value_type(item, depth + 1) for item in value])
-            return container("Array", union(elements)) if elements else tuple_of(())
-        case dict() if depth < DEPTH_MAX and len(value) < SIZE_MAX:
-            return record({key: _value_type(item, depth + 1) for key, item in value.items()})
-        case ModuleArgument(name=name):
-            found = built_in_global(name.removeprefix("FQL."))
-            return found or Module(name, is_collection=True)
-        case DocumentArgument(coll=coll):
-            name = "Credential" if coll == "Credentials" else DEFINITION_TYPES.get(coll, coll)
-            return Document(name, Presence.EITHER)
-    return ANY
+def _shapes(values: Iterable[Any], depth: int) -> tuple[Hashable, ...]:
+    shapes: list[Hashable] = []
+    for value in values:
+        kind = type(value)
+        shapes.append(kind if kind in _SCALARS else _shape(value, depth))
+    return tuple(shapes)
+
+
+def _shape(value: Any, depth: int) -> Hashable:
+    """Return the Python type of a scalar, a tuple for a container, or else the FQL type."""
+    kind = type(value)
+    if kind is dict or kind is list:
+        if depth >= DEPTH_MAX or len(value) >= SIZE_MAX:
+            return ANY
+        if kind is dict:
+            return dict, tuple(value), _shapes(value.values(), depth + 1)
+        return list, tuple(dict.fromkeys(_shapes(value, depth + 1)))
+    if kind is float:
+        return NUMBER if value.is_integer() else DOUBLE  # 2.0 is a valid argument for an Int.
+    if kind is ModuleArgument:
+        found = built_in_global(value.name.removeprefix("FQL."))
+        return found or Module(value.name, is_collection=True)
+    if kind is DocumentArgument:
+        coll = value.coll
+        name = "Credential" if coll == "Credentials" else DEFINITION_TYPES.get(coll, coll)
+        return Document(name, Presence.EITHER)
+    return kind if kind in _SCALARS else ANY
+
+
+def _type(shape: Any) -> Type:
+    if isinstance(shape, Type):
+        return shape
+    if not isinstance(shape, tuple):
+        return _SCALARS[shape]
+    if shape[0] is dict:
+        return record(dict(zip(shape[1], map(_type, shape[2]), strict=True)))
+    elements = dict.fromkeys(map(_type, shape[1]))
+    return container("Array", union(elements)) if elements else tuple_of(())

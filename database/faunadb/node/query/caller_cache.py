@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 
-from faunadb.cache import SizedCache, text_bytes
+from faunadb.cache import LookupCounts, SizedCache, text_bytes
 from faunadb.fql.auth.access_providers import parse_jwt_claims
 from faunadb.fql.runtime.state import Context
 from faunadb.model.schema import Document, SystemCollection
@@ -46,6 +46,7 @@ class CallerCache:
 
     def __init__(self, bytes_max: int = CALLERS_BYTES_MAX) -> None:
         self._entries = SizedCache[tuple[Caller, bool], _Entry](bytes_max)
+        self.lookups = LookupCounts()
 
     @property
     def size_bytes(self) -> int:
@@ -56,13 +57,14 @@ class CallerCache:
         """Return the caller's view and context if they are valid in the snapshot of `root`."""
         key = query.caller, query.hints
         entry = self._entries.get(key)
-        if entry is None:
-            return None
-        if root.snapshot_ts / 1_000_000 < entry.expires_s:
-            view = root.restore(entry.view)
-            if view is not None:
-                return view, entry.context
-        self._entries.pop(key)
+        if entry is not None:
+            if root.snapshot_ts / 1_000_000 < entry.expires_s:
+                view = root.restore(entry.view)
+                if view is not None:
+                    self.lookups.hits += 1
+                    return view, entry.context
+            self._entries.pop(key)
+        self.lookups.misses += 1
         return None
 
     def add(self, query: Query, view: QueryView, context: Context) -> None:

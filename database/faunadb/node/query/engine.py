@@ -34,7 +34,6 @@ from faunadb.fql.schema_api.endpoints import (
     handle_schema_request,
     schema_error_message,
 )
-from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_diagnostic
 from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
@@ -43,7 +42,12 @@ from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
-from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
+from faunadb.node.query.program_cache import (
+    PROGRAMS_CACHED_MAX,
+    PreparedQuery,
+    ProgramCache,
+    Verdict,
+)
 from faunadb.node.query.request import Query
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
 from faunadb.store.buffer import Buffer
@@ -56,6 +60,7 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView, SchemaOf
 
 CONTEXTS_CACHED_MAX = 64
+_UNCHECKED = Verdict("", ())
 _json = msgspec.json.Encoder().encode
 
 
@@ -317,17 +322,10 @@ class QueryEngine:
             compiler = compiler_of(view.schema)
             status, data = handle_import(query.body, view, context, compiler, budget.steps_max)
             return QueryResponse(status, data, "", 0, view.schema.version), view
-        prepared = self.programs.prepare(
-            query,
-            view.schema,
-            budget,
-            typechecked=context.typechecked,
-            sees_schema=context.sees_schema,
-            is_last_use=True,
-        )
+        prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)
         if isinstance(prepared, QueryResponse):
             return prepared, view
-        return self.evaluate(prepared, view, budget, context), view
+        return self.evaluate(query, prepared, view, budget, context), view
 
     def schema(
         self, request: SchemaRequest, view: View, budget: Budget, context: Context
@@ -351,13 +349,24 @@ class QueryEngine:
         return QueryResponse(response.status, _json(response.body), "", 0, version, changed)
 
     def evaluate(
-        self, prepared: PreparedQuery, view: QueryView, budget: Budget, context: Context
+        self,
+        query: Query,
+        prepared: PreparedQuery,
+        view: QueryView,
+        budget: Budget,
+        context: Context,
     ) -> QueryResponse:
-        """Evaluate a prepared query. An FQL error is returned as a response.
+        """Type check a prepared query if required, and evaluate it. An FQL error is a response.
 
         The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
         """
         text, schema = prepared.text, view.schema
+        verdict: Verdict | QueryResponse = _UNCHECKED
+        if context.typechecked if query.typecheck_unspecified else query.typecheck:
+            sees_schema = context.sees_schema
+            verdict = self.programs.check_types(prepared, schema, budget, sees_schema=sees_schema)
+        if isinstance(verdict, QueryResponse):
+            return verdict
         sees_functions = context.role in SERVER_ROLES
         try:
             outcome = run(
@@ -385,15 +394,11 @@ class QueryEngine:
             storage_bytes_read=outcome.stats.bytes_read,
             storage_bytes_write=outcome.stats.bytes_written,
         )
-        response = QueryResponse(200, data, summary_text, 0, schema.version, _json(stats))
-        checked = prepared.checked
-        if checked is None:
-            return response
-        warnings = limit_output(
-            render_diagnostic(warning, SourceText(text), "warning") for warning in checked.warnings
+        if warnings := verdict.warnings:
+            summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
+        return QueryResponse(
+            200, data, summary_text, 0, schema.version, _json(stats), verdict.static_type
         )
-        summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
-        return msgspec.structs.replace(response, summary=summary_text, static_type=checked.type)
 
 
 def _computer(schema: Schema) -> Compute:

@@ -1,27 +1,28 @@
-"""Decoding and compilation of queries, with two caches.
+"""Prepared queries: each query shape is compiled and type checked once for each schema version.
 
-Compiled programs are cached by query text, argument names and schema version. In addition, the
-decoded request is kept from its first use to its second: a member prepares each query once to route
-it and once to evaluate it.
+A request only decodes its values. Its program is cached by the query text and the argument names.
+The verdict of the type checker is cached by the text, the types of the values and whether the
+caller may see the schema. In addition, the decoded request is kept from its first use to its
+second: a member prepares each query once to route it and once to evaluate it.
 
-Note: whether a program is read-only depends on the schema, for example on the bodies of the
-functions that it calls. The schema version must therefore be part of every cache key.
+Note: every key includes the database and its schema version. Both the verdict and whether a program
+is read-only depend on the schema, for example on the bodies of the functions that it calls.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any
 
 import msgspec
 
-from faunadb.cache import CACHE_BYTES_DEFAULT, SizedCache, code_bytes, text_bytes
+from faunadb.cache import CACHE_BYTES_DEFAULT, LookupCounts, SizedCache, code_bytes, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compile_query
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.runtime.program import Program
-from faunadb.fql.syntax.error_summary import SourceText, summary
-from faunadb.fql.typecheck.arguments import argument_types
-from faunadb.fql.typecheck.checker import TypeCheckResult, type_query
+from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_diagnostic, summary
+from faunadb.fql.typecheck.arguments import ArgumentShapes, argument_shapes, argument_types
+from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import InvalidTemplateValue, decode_request
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
@@ -35,6 +36,7 @@ PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point
 PREPARED_BYTES_MAX = 16 * 1024 * 1024
 _PREPARED_BYTES_PER_BODY_BYTE = 400  # the decoded values, and a program that may have been evicted
 BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger body would exceed the step budget
+_BYTES_PER_SHAPE_CHAR = 20  # of the `repr` of argument shapes
 
 _FORMATS = {form.value: form for form in Format}
 
@@ -47,11 +49,16 @@ class PreparedQuery(msgspec.Struct, frozen=True):
     values: tuple[Any, ...]
     arguments: dict[str, Any]
     format: Format
-    checked: TypeCheckResult | None = None  # None if type checking is off
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """The static type of a query that passed the type check, and its rendered warnings."""
+
+    static_type: str
+    warnings: tuple[str, ...]
 
 
 _Entry = tuple[bytes, tuple[Any, ...], PreparedQuery | QueryResponse]  # body, key, result
-_ProgramKey = tuple[str, tuple[str, ...], int, int]  # text, argument names, database, version
 
 
 class ProgramCache:
@@ -64,13 +71,15 @@ class ProgramCache:
         bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         self._on_internal_error = on_internal_error
-        self._programs = SizedCache[_ProgramKey, Program](bytes_max, programs_max)
+        # Programs and verdicts share the limits. Their keys differ in length.
+        self._programs = SizedCache[Hashable, Any](bytes_max, programs_max)
+        self.program_lookups, self.verdict_lookups = LookupCounts(), LookupCounts()
         # Keyed by `id(body)`. Each entry references its body, so the ID cannot be reused.
         self._prepared = SizedCache[int, _Entry](PREPARED_BYTES_MAX, PREPARED_KEPT_MAX)
 
     @property
     def size_bytes(self) -> int:
-        """The estimated memory of the compiled programs."""
+        """The estimated memory of the compiled programs and the verdicts."""
         return self._programs.size_bytes
 
     def prepare(
@@ -79,28 +88,21 @@ class ProgramCache:
         schema: Schema,
         budget: Budget,
         *,
-        typechecked: bool = False,
-        sees_schema: bool = True,
         is_last_use: bool = False,
     ) -> PreparedQuery | QueryResponse:
         """Decode and compile a query, or return an error response if it does not compile.
 
-        `typechecked` is the database's setting, which applies if the query does not specify one.
-        `sees_schema` is false if type errors must not reveal the definitions to the caller.
         With `is_last_use`, the decoded request is not kept for another call.
         Raises `InvalidRequest` for a malformed body, and `OverBudget` if `budget` does not allow
         compiling the query or analysing the functions that it may call.
         """
-        typecheck = typechecked if query.typecheck_unspecified else query.typecheck
-        key = (query.format, typecheck, sees_schema or not typecheck, schema.scope, schema.version)
+        key = (query.format, schema.scope, schema.version)
         body = query.body
         cached = self._prepared.pop(id(body))
         if cached is not None and cached[1] == key:
             return cached[2]
         try:
-            prepared = self._prepare(
-                query, schema, budget, typecheck=typecheck, sees_schema=sees_schema
-            )
+            prepared = self._prepare(query, schema, budget)
         except INTERNAL_ERRORS as error:
             # Routing compiles a query before `QueryEngine.execute` and its handler are involved.
             self._on_internal_error(error)
@@ -112,8 +114,32 @@ class ProgramCache:
             self._prepared.put(id(body), (body, key, prepared), size_bytes)
         return prepared
 
+    def check_types(
+        self, prepared: PreparedQuery, schema: Schema, budget: Budget, *, sees_schema: bool
+    ) -> Verdict | QueryResponse:
+        """Type check a query, and return its verdict or the response with its type errors.
+
+        `sees_schema` is false if type errors must not reveal the definitions to the caller. Raises
+        `OverBudget`.
+        """
+        text, shapes = prepared.text, argument_shapes(prepared.values, prepared.arguments)
+        key = (text, shapes, sees_schema, schema.scope, schema.version)
+        found: Verdict | QueryResponse | None = self._programs.get(key)
+        if found is not None:
+            self.verdict_lookups.hits += 1
+            return found
+        self.verdict_lookups.misses += 1
+        found = _check_types(prepared, shapes, schema, budget, sees_schema=sees_schema)
+        size_bytes = text_bytes(text) + _BYTES_PER_SHAPE_CHAR * len(repr(shapes))
+        if isinstance(found, Verdict):
+            size_bytes += text_bytes(found.static_type, *found.warnings)
+        else:
+            size_bytes += text_bytes(found.summary) + len(found.data) + len(found.stats)
+        self._add(key, found, size_bytes)
+        return found
+
     def clear(self) -> None:
-        """Discard all programs, after leadership is lost.
+        """Discard all programs and verdicts, after leadership is lost.
 
         A program may have been compiled for a schema that never commits. The next leader can issue
         the same timestamp, and therefore the same version, for a different schema.
@@ -122,34 +148,52 @@ class ProgramCache:
         self._prepared.clear()
 
     def _prepare(
-        self, query: Query, schema: Schema, budget: Budget, *, typecheck: bool, sees_schema: bool
+        self, query: Query, schema: Schema, budget: Budget
     ) -> PreparedQuery | QueryResponse:
         form, text = _FORMATS[query.format], ""
         try:
             request = decode_request(query.body, form)
             text = request.text
             program = self._compile(text, schema, tuple(request.arguments), budget)
-            checked = None
-            if typecheck:
-                types = argument_types(request)
-                checked = type_query(text, types, schema, budget, sees_schema=sees_schema)
         except QueryError as error:
             text = error.text if isinstance(error, InvalidTemplateValue) else text
             return error_response(error, summary(error, SourceText(text)), form, schema.version)
-        return PreparedQuery(text, program, request.values, request.arguments, form, checked)
+        return PreparedQuery(text, program, request.values, request.arguments, form)
 
     def _compile(
         self, text: str, schema: Schema, names: tuple[str, ...], budget: Budget
     ) -> Program:
         check_compilable(text, budget)
-        key, programs = (text, names, schema.scope, schema.version), self._programs
-        program = programs.get(key)
-        if program is None:
-            program = compile_query(text, schema, names, budget)
-            size_bytes = code_bytes(text) + text_bytes(*names)
-            if size_bytes < programs.bytes_max // 4:
-                programs.put(key, program, size_bytes)
+        key = (text, names, schema.scope, schema.version)
+        program: Program | None = self._programs.get(key)
+        if program is not None:
+            self.program_lookups.hits += 1
+            return program
+        self.program_lookups.misses += 1
+        program = compile_query(text, schema, names, budget)
+        self._add(key, program, code_bytes(text) + text_bytes(*names))
         return program
+
+    def _add(self, key: Hashable, value: object, size_bytes: int) -> None:
+        if size_bytes < self._programs.bytes_max // 4:  # otherwise it would evict too many others
+            self._programs.put(key, value, size_bytes)
+
+
+def _check_types(
+    prepared: PreparedQuery,
+    shapes: ArgumentShapes,
+    schema: Schema,
+    budget: Budget,
+    *,
+    sees_schema: bool,
+) -> Verdict | QueryResponse:
+    text, source = prepared.text, SourceText(prepared.text)
+    try:
+        checked = type_query(text, argument_types(shapes), schema, budget, sees_schema=sees_schema)
+    except QueryError as error:  # It has no `abort` value, so it is the same in every format.
+        return error_response(error, summary(error, source), prepared.format, schema.version)
+    rendered = (render_diagnostic(warning, source, "warning") for warning in checked.warnings)
+    return Verdict(checked.type, tuple(limit_output(rendered)))
 
 
 def is_large(query: Query) -> bool:

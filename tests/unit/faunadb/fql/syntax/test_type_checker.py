@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from faunadb.fql.syntax.diagnostics import InvalidQuery
-from faunadb.fql.typecheck.arguments import argument_types
+from faunadb.fql.typecheck.arguments import argument_shapes, argument_types
 from faunadb.fql.typecheck.checker import TypeCheckResult, type_query
 from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import decode_tagged
@@ -47,7 +47,8 @@ ILL_TYPED = {
 
 
 def check(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
-    return type_query(request.text, argument_types(request), schema)
+    types = argument_types(argument_shapes(request.values, request.arguments))
+    return type_query(request.text, types, schema)
 
 
 @pytest.mark.parametrize("case", TABLE, ids=[case["text"] for case in TABLE])

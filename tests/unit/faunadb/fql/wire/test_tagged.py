@@ -366,3 +366,15 @@ def test_arbitrary_tags_raise_only_invalid_value(value: Any) -> None:
 def test_json_encoder_escapes_nul() -> None:
     """The transaction time marker relies on a raw NUL never occurring in encoded strings."""
     assert b"\x00" not in msgspec.json.encode("\0ts\0")
+
+
+@pytest.mark.parametrize("form", [Format.TAGGED, Format.SIMPLE])
+@pytest.mark.parametrize("fraction_us", [0, 1, 10, 100, 1000, 120_000, 123_400, 999_999])
+@pytest.mark.parametrize("seconds", [-1, 0, 1_676_030_400, 253_402_300_799, 253_402_300_800])
+def test_time_of_document_is_encoded_like_any_time(
+    form: Format, seconds: int, fraction_us: int
+) -> None:
+    ts = seconds * 1_000_000 + fraction_us
+    doc = DocumentResult("P", 1, None, ts, None, {})
+
+    assert b'"ts":%b}' % encode_result(Time.from_micros(ts), form) in encode_result(doc, form)

@@ -1,0 +1,80 @@
+"""Mutations of what is prepared once for each schema version, and of its specializations."""
+
+from mutation.model import Mutation
+
+TESTS = "tests/unit/faunadb/node/query/test_prepared_queries.py"
+RANDOM = f"{TESTS}::test_preparation_changes_no_response_cost_read_or_write"
+VERDICT_KEY = "(text, shapes, sees_schema, schema.scope, schema.version)"
+
+MUTATIONS = (
+    Mutation(
+        name="type check verdict outlives its schema version",
+        file="node/query/program_cache.py",
+        old=VERDICT_KEY,
+        new="(text, shapes, sees_schema, schema.scope, 0)",
+        test=f"{TESTS}::test_verdict_ends_with_its_schema_version",
+    ),
+    Mutation(
+        name="type check verdict is shared between databases",
+        file="node/query/program_cache.py",
+        old=VERDICT_KEY,
+        new="(text, shapes, sees_schema, 0, schema.version)",
+        test=f"{TESTS}::test_verdicts_and_programs_are_not_shared_between_databases",
+    ),
+    Mutation(
+        name="type check verdict reveals the schema to another caller",
+        file="node/query/program_cache.py",
+        old=VERDICT_KEY,
+        new="(text, shapes, True, schema.scope, schema.version)",
+        test=f"{TESTS}::test_verdict_is_not_shared_with_caller_who_may_not_see_schema",
+    ),
+    Mutation(
+        name="type check verdict ignores the types of the values",
+        file="node/query/program_cache.py",
+        old=VERDICT_KEY,
+        new="(text, (), sees_schema, schema.scope, schema.version)",
+        test=f"{TESTS}::test_verdict_depends_on_types_of_values",
+    ),
+    Mutation(
+        name="bound names outlive their schema version",
+        file="model/schema.py",
+        old='its definition.\n        """\n        return {}\n',
+        new='its definition.\n        """\n        return globals().setdefault("_shared", {})\n',
+        test=f"{TESTS}::test_name_is_bound_again_in_each_schema_version",
+    ),
+    Mutation(
+        name="field plan outlives its definition",
+        file="fql/documents/field_types.py",
+        old="key = _compiled_fields, rt.schema.scope, fields",
+        new="key = _compiled_fields, rt.schema.scope",
+        test=RANDOM,
+    ),
+    Mutation(
+        name="field plan accepts a field that the collection does not define",
+        file="fql/documents/field_types.py",
+        old="checks if stored.keys() <= checks.keys() else {**stored, **checks}:",
+        new="checks:",
+        test=RANDOM,
+    ),
+    Mutation(
+        name="update skips an index although the TTL changes",
+        file="store/index_entries.py",
+        old=" or old.ttl != new.ttl:",
+        new=":",
+        test=RANDOM,
+    ),
+    Mutation(
+        name="update skips the check of a unique constraint",
+        file="store/index_entries.py",
+        old="            or index.unique\n",
+        new="",
+        test=RANDOM,
+    ),
+    Mutation(
+        name="stored array in a result costs too few steps",
+        file="fql/executor/materialize.py",
+        old="_stored(rt, item, ts, 2)",
+        new="_stored(rt, item, ts, 1)",
+        test=RANDOM,
+    ),
+)
