@@ -203,7 +203,7 @@ MUTATIONS = (
     Mutation(
         name="corrupt value is returned from the state",
         file="disk/lmdb_engine.py",
-        old="    if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:\n",
+        old="    if _pack_crc(crc32c(key + value)) != stored[_CRC]:\n",
         new="    if False:\n",
         test=f"{TESTS}/test_lmdb_engine.py::test_corrupt_value_is_never_returned",
         fails_with="Failed",

@@ -255,7 +255,7 @@ class LmdbWriter(LmdbReader):
         self._engine.count_written(self._byte_count)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        stored = [(key, _pack_crc(crc32c(value, crc32c(key))) + value) for key, value in pairs]
+        stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
             self._txn.cursor().putmulti(stored)
         except _CORRUPTION_ERRORS as error:
@@ -435,7 +435,7 @@ def _scan(
             if key < start if reverse else key >= end:
                 return
             value = stored[_VALUE]
-            if stored[_CRC] != _pack_crc(crc32c(value, crc32c(key))):
+            if stored[_CRC] != _pack_crc(crc32c(key + value)):
                 raise _checksum_mismatch(key)
             yield key, value
     except _CORRUPTION_ERRORS as error:
@@ -451,8 +451,8 @@ def _pairs_from(cursor: Any, start: bytes, end: bytes, *, reverse: bool) -> Any:
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:
-    value = stored[CRC_BYTES:]
-    if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:
+    value = stored[_VALUE]
+    if _pack_crc(crc32c(key + value)) != stored[_CRC]:
         raise _checksum_mismatch(key)
     return value
 
