@@ -68,7 +68,7 @@ MUTATIONS = (
         file="store/index_entries.py",
         old="            or index.unique\n",
         new="",
-        test=RANDOM,
+        test=f"{TESTS}::test_update_back_to_stored_value_checks_unique_constraint",
     ),
     Mutation(
         name="stored array in a result costs too few steps",

@@ -18,6 +18,7 @@ from faunadb.fql.runtime.documents import (
     SPECIAL_FIELDS,
     all_fields,
     collection_name,
+    from_stored,
     missing_cause,
     read,
 )
@@ -149,7 +150,7 @@ def _stored(rt: Runtime, value: Any, ts: int | None, passes: int) -> Any:
         elif kind not in _PLAIN_STORED:
             if kind is Ref:
                 rt.charge(1)
-                found: Any = ReferenceResult(collection_name(rt, item.coll), item.id, None)
+                found: Any = _reference(rt, from_stored(item, rt, None))
             elif kind is TransactionTime:
                 found = item if ts is None else Time.from_micros(ts)
             else:

@@ -62,6 +62,7 @@ TEMPLATES = (
     *("@.byId(#)!.update(%)", "@.byId(#)!.update({ a: $ })", "@(#)!.update({ a: $ })"),
     *("@(#)?.replace(%) ?? @.create({ id: #, a: $ })", "@(#)?.update(%)?.update(%)"),
     *("@(#)!.update({ ttl: Time.now().add(1, 'day') })", "@(#)!.update({ ttl: null })"),
+    "@.create({ c: [P.definition] })",
     *("@.by($)", "@.by($).first()", "@.all().pageSize(2)", "@.all() { a, c }", "save(#, %)"),
     *("[#, #].map(id => @(id)?.update(%))", "$.length", "@(#)?.a.length"),
 )
@@ -270,7 +271,7 @@ def test_verdicts_are_bounded_in_bytes(database: Database) -> None:
     assert len(programs._programs) < 20
 
 
-# ---------------------------------------------------------------- names
+# ---------------------------------------------------------------- names and writes
 
 
 def test_name_is_bound_again_in_each_schema_version(database: Database) -> None:
@@ -290,6 +291,18 @@ def test_name_is_bound_again_in_each_schema_version(database: Database) -> None:
         found.append(database.run_query("f()").get("data"))
 
     assert ["a", "b", "new"] == found
+
+
+def test_update_back_to_stored_value_checks_unique_constraint(database: Database) -> None:
+    """The last write equals the stored version, but another document has taken the value."""
+    database.run_query("P.definition.update({ constraints: [{ unique: ['u'] }] })")
+    database.run_query("P.create({ id: 1, u: 1 })")
+
+    response = database.run_query(
+        "P(1)!.update({ u: 2 }); P.create({ u: 1 }); P(1)!.update({ u: 1 })"
+    )
+
+    assert "constraint_failure" == response.get("error", {}).get("code")
 
 
 def test_user_fields_may_have_names_that_are_internal_in_definitions(database: Database) -> None:
