@@ -369,26 +369,24 @@ class QueryView:
         Raises `constraint_failure` if a unique constraint is violated, and `invalid_request` if the
         document exceeds 8 MiB.
         """
-        raw = encode_document(data, ttl)
-        prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
-        state = self._begin_write(coll, prefix)
-        state.deleted = False
-        old, new = state.indexed, Document(coll.id, doc_id, None, data, ttl)
-        indexes = coll.maintained_indexes if old is None else affected_indexes(coll, old, new)
-        before = {} if old is None else self._entries(coll, indexes, old)
-        entries = self._entries(coll, indexes, new, before)
-        state.replace(self._buffer, prefix, Entry(raw, None), before, entries)
+        self._put(coll, Document(coll.id, doc_id, None, data, ttl), enforce_unique=True)
 
     def put_imported(
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
         """Write a document like `put`, with its `original_ts`."""
-        raw = encode_document(document.data, document.ttl, document.original_ts)
-        prefix = keys.document_prefix(self.schema.scope, coll.id, document.id)
+        self._put(coll, document, enforce_unique=enforce_unique)
+
+    def _put(self, coll: CollectionDefinition, new: Document, *, enforce_unique: bool) -> None:
+        raw = encode_document(new.data, new.ttl, new.original_ts)
+        prefix = keys.document_prefix(self.schema.scope, coll.id, new.id)
         state = self._begin_write(coll, prefix)
         state.deleted = False
-        entries = self._entries(coll, document, state.base_entries if enforce_unique else None)
-        state.replace(self._buffer, prefix, Entry(raw, None), entries)
+        old = state.indexed
+        indexes = coll.maintained_indexes if old is None else affected_indexes(coll, old, new)
+        before = {} if old is None else self._entries(coll, indexes, old)
+        entries = self._entries(coll, indexes, new, before if enforce_unique else None)
+        state.replace(self._buffer, prefix, Entry(raw, None), before, entries)
 
     def discard_write(self, coll: int, doc_id: int) -> None:
         """Undo this query's writes of a document, if there are any."""
