@@ -8,7 +8,7 @@ import yaml
 
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.typecheck import work
-from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_types
+from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes
 from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.model.schema import EMPTY_SCHEMA
@@ -108,7 +108,8 @@ def test_verdict_follows_the_database_the_schema_version_and_the_argument_types(
 def test_requests_that_differ_only_in_values_have_equal_argument_types() -> None:
     one = DecodedQuery("", (1, "a"), {"rows": [{"n": 1.5}]})
     other = DecodedQuery("", (2, "b"), {"rows": [{"n": 2.5}, {"n": 0.1}]})
-    assert {argument_types(one)} == {argument_types(other)}
+    shapes = {argument_shapes(each.values, each.arguments) for each in (one, other)}
+    assert 1 == len(shapes)
 
 
 def _nested_reducers(depth: int) -> str:
