@@ -117,6 +117,7 @@ nav:
       - reference/helm-values.md
       - reference/cli.md
       - reference/fql-functions.md
+      - reference/type-checking.md
       - reference/python-client.md
       - reference/metrics.md
       - reference/cluster-status.md

@@ -90,8 +90,9 @@ spec:
                       message: name cannot be changed; create another FaunaDatabase
                 typechecked:
                   description: >-
-                    Whether queries in the database are type-checked by default. If this field is
-                    absent, the operator does not change the setting.
+                    Whether schema changes are type-checked, and queries by default. It can be
+                    turned on only while the schema has no type errors. If this field is absent, the
+                    operator does not change the setting.
                   type: boolean
                 protected:
                   description: >-

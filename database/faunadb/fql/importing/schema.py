@@ -41,6 +41,7 @@ from faunadb.fql.runtime.documents import SYSTEM_BY_NAME, find_definition
 from faunadb.fql.runtime.names import is_identifier, is_legacy_name
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.schema_api.apply import store_files, write_definitions
+from faunadb.fql.typecheck.schema_changes import new_type_errors
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
 
@@ -136,6 +137,9 @@ def _apply(rt: Runtime, files: Files, notes: Notes) -> list[Change]:
     for error in find_schema_errors(rt) if context.typechecked else errors:
         kind, name = KINDS[SystemCollection(error.definition[0])], error.definition[1]
         notes.add(NoteKind.SCHEMA_PROBLEM, f"{kind} {name}: {error.text}")
+    for found, _ in new_type_errors(rt):
+        kind, text = KINDS[SystemCollection(found.coll)], found.diagnostic.message
+        notes.add(NoteKind.SCHEMA_PROBLEM, f"{kind} {found.name}: {text}")
     for change in changes:
         _note_leniency(rt, change, notes)
     store_files(rt, files)

@@ -12,6 +12,7 @@ from faunadb.fql.typecheck.static_types import (
     Presence,
     Scalar,
     Type,
+    Unknown,
     constant,
     container,
     function,
@@ -32,6 +33,7 @@ _SCALARS = (
 )  # fmt: skip
 _CONTAINERS = ("Array", "Set", "EventSource")
 _REFERENCES = {"Ref": Presence.EITHER, "NamedRef": Presence.EITHER_NAMED}
+GENERIC_TYPES = frozenset((*_CONTAINERS, *_REFERENCES))
 _BUILT_IN: dict[str, Type] = {
     "Any": ANY,
     **{name: Scalar(name) for name in _SCALARS},
@@ -41,7 +43,7 @@ _BUILT_IN: dict[str, Type] = {
 }
 
 Resolver = Callable[[nodes.TypeName | nodes.TypeApplication], Type]
-"""Returns the type for a name that is not built in. It need not look at type arguments."""
+"""Returns the type for a name that is not built in. It also receives each invalid application."""
 
 
 def static_type(node: nodes.Type, resolve: Resolver, depth: int = 0) -> Type:
@@ -92,6 +94,8 @@ def _applied(node: nodes.TypeApplication, arguments: list[Type], resolve: Resolv
             return container(node.name, element)
         case [Document(name=name)] if node.name in _REFERENCES:
             return Document(name, _REFERENCES[node.name])
-    if node.name not in _BUILT_IN:
-        resolve(node)  # It reports an unknown name.
+        case [Unknown()] if node.name in _REFERENCES:
+            return ANY
+    if node.name not in _BUILT_IN or node.name in GENERIC_TYPES:
+        resolve(node)
     return ANY

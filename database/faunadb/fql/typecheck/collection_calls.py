@@ -11,6 +11,7 @@ from faunadb.fql.typecheck.compatibility import (
     find_field_mismatch,
     find_mismatch,
 )
+from faunadb.fql.typecheck.library import definition_type
 from faunadb.fql.typecheck.members import Members
 from faunadb.fql.typecheck.reporter import Reporter, part_node
 from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
@@ -26,6 +27,7 @@ from faunadb.fql.typecheck.static_types import (
     Type,
     element_of,
     members,
+    record,
     union,
     widen_deeply,
 )
@@ -37,12 +39,13 @@ WRITES = {
 }
 """The methods that write a document, and how each uses its argument."""
 
+_SYSTEM_METADATA = RESERVED_FIELDS - {"data"}
 _RANGE = Record((("from", ANY), ("to", ANY)))
 Argument = tuple[Any, Type]  # An expression and its type.
 
 
 class CollectionCalls:
-    """Checks calls on the collections and documents whose definitions the caller may read."""
+    """Checks calls on collections and documents, and reports the errors to `reporter`."""
 
     def __init__(self, types: SchemaTypes, finder: Members, reporter: Reporter) -> None:
         self._types = types
@@ -52,8 +55,8 @@ class CollectionCalls:
     def check_write(self, coll: CollectionDefinition, method: str, argument: Argument) -> None:
         """Check the fields that one of `WRITES` receives."""
         node, given = argument
-        options = [one for one in members(given) if one != NULL]
-        if len(options) != 1 or not isinstance(data := options[0], Record):
+        data = _only_record(given)
+        if data is None:
             return
         fields = dict(data.fields)
         if not method.endswith("Data"):
@@ -61,10 +64,21 @@ class CollectionCalls:
         for found in self._write_mismatches(coll, data, fields, WRITES[method]):
             self._reporter.mismatch(node, found)
 
+    def check_system_write(self, coll: str, method: str, argument: Argument) -> None:
+        """Check the fields that one of `WRITES` receives for the system collection `coll`."""
+        node, given = argument
+        data = _only_record(given)
+        if data is not None:
+            fields = {name: one for name, one in data.fields if name not in _SYSTEM_METADATA}
+            expected = definition_type(coll)
+            found = find_mismatch(self._types, record(fields, data.rest), expected, WRITES[method])
+            if found is not None:
+                self._reporter.mismatch(node, found)
+
     def _check_metadata(
         self, coll: CollectionDefinition, method: str, node: Any, fields: dict[str, Type]
     ) -> None:
-        """Check `id`, `ttl` and the computed fields, and remove them from `fields`."""
+        """Check `id` and `ttl`, and remove them from `fields`."""
         reporter = self._reporter
 
         def value(name: str) -> Any:
@@ -78,13 +92,6 @@ class CollectionCalls:
             reporter.error(text, value("ttl").span)
         elif ttl != NULL:
             reporter.expect(value("ttl"), ttl, union((TIME, NULL)))
-        self._types.work.charge(len(coll.computed_fields))
-        for field in coll.computed_fields:
-            if fields.pop(field.name, None) is not None:
-                text = f"Cannot write to computed field `{field.name}`"
-                reporter.error(text, value(field.name).span)
-        for name in RESERVED_FIELDS:  # The write itself has a better message for these.
-            fields.pop(name, None)
 
     def _write_mismatches(
         self, coll: CollectionDefinition, data: Record, fields: dict[str, Type], use: Use
@@ -114,8 +121,7 @@ class CollectionCalls:
     ) -> None:
         """Check the terms and the optional range of an index lookup. Null is always valid."""
         for path, (node, given) in zip(index.terms, arguments, strict=False):
-            if given != NULL:
-                self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
+            self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
         if len(arguments) > len(index.terms):
             self._check_range(coll, index, *arguments[-1])
 
@@ -127,15 +133,16 @@ class CollectionCalls:
             if end not in ("from", "to"):
                 self._reporter.mismatch(node, Mismatch(given, _RANGE, Problem.EXTRA_FIELD, end))
                 continue
+            parts: list[tuple[tuple[str | int, ...], Type]]
             if isinstance(bound, Tuple) and len(index.values) > 1:
                 parts = [((end, number), part) for number, part in enumerate(bound.elements)]
             elif any(element_of(one) is not None for one in members(bound)):
                 continue  # It can be a prefix of the values, or of a value that is an array.
             else:
-                parts = [((end,), bound)]  # type: ignore[list-item]
+                parts = [((end,), bound)]
             for value, (path, part) in zip(index.values, parts, strict=False):
                 expected = widen_deeply(self._indexed_type(coll, value.path))
-                if part == NULL or any(_has_other_bounds(one) for one in members(expected)):
+                if any(_has_other_bounds(one) for one in members(expected)):
                     continue
                 found = find_mismatch(self._types, part, expected, Use.LOOKED_UP)
                 if found is not None:
@@ -145,6 +152,12 @@ class CollectionCalls:
         """Return the type of the values that an index holds for `path`."""
         found = self._members.path_type(coll, path.parts) or ANY
         return _flattened(found) if path.mva else found
+
+
+def _only_record(type_: Type) -> Record | None:
+    """Return the object type that a value has unless it is null, or None if that is not certain."""
+    options = [one for one in members(type_) if one != NULL]
+    return options[0] if len(options) == 1 and isinstance(options[0], Record) else None
 
 
 def _has_other_bounds(value: Type) -> bool:

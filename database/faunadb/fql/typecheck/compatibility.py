@@ -56,10 +56,12 @@ _EMPTY = Record(())
 class Use(Enum):
     """The use of a value, which determines how strictly it is compared."""
 
-    PASSED = auto()  # An object may have extra fields, and a document counts as an object.
-    LOOKED_UP = auto()  # As `PASSED`, and all numeric types are equivalent.
+    # An object may have extra fields, and a document counts as an object. This is the only use that
+    # distinguishes the numeric types. As in Fauna, a write checks them when it runs.
+    PASSED = auto()
+    LOOKED_UP = auto()  # As `PASSED`, and null is always valid.
     STORED = auto()
-    MERGED = auto()  # As `STORED`, but an object may omit fields.
+    MERGED = auto()  # As `STORED`, but an object may omit fields or set them to null.
 
 
 class Problem(Enum):
@@ -71,7 +73,7 @@ class Problem(Enum):
 
 
 class Mismatch(NamedTuple):
-    """A mismatch in the part of a value at `path`. `is_detailed` is false for a whole value."""
+    """A mismatch in the part of a value at `path`. `field` is missing or extra."""
 
     given: Type
     expected: Type
@@ -81,6 +83,7 @@ class Mismatch(NamedTuple):
 
     @property
     def is_detailed(self) -> bool:
+        """Whether the value has the right form, and only a part of it is wrong."""
         return bool(self.path) or self.problem is not Problem.WRONG_TYPE
 
     @property
@@ -100,6 +103,8 @@ def error_text(type_: Type) -> str:
 def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> Mismatch | None:
     """Return why no value of the type `given` can be used as `expected`, or None if one can."""
     if isinstance(given, Unknown) or isinstance(expected, Unknown) or given == NEVER:
+        return None
+    if given == NULL and use in (Use.LOOKED_UP, Use.MERGED):
         return None
     detailed = None
     for one in [member for member in members(given) if member != NULL] or [NULL]:
@@ -160,12 +165,12 @@ def _scalar_may_fit(given: Type, expected: Type, use: Use) -> bool:
         return frozenset((one, other)) in _CONVERTIBLE
     if isinstance(given, Constant) and isinstance(expected, Constant):
         return given.value == expected.value
-    if expected not in (INT, LONG) or use is Use.LOOKED_UP:
+    if expected not in (INT, LONG) or use is not Use.PASSED:
         return True
     if not isinstance(given, Constant):
         return given not in (DOUBLE, FLOAT)
     if isinstance(given.value, float):
-        return use is Use.PASSED and given.value.is_integer()
+        return given.value.is_integer()
     return expected in (LONG, given.base)
 
 

@@ -11,10 +11,10 @@ from typing import Any, NamedTuple
 from faunadb.fql.fsl.to_definition import path_text
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
-from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint
 from faunadb.fql.syntax.parser import parse_expression
+from faunadb.fql.syntax.resolve import children
 from faunadb.fql.typecheck.compatibility import Use
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.schema_types import SchemaTypes
@@ -55,9 +55,9 @@ _DOCUMENT_PARAMETERS = {
 class Site(NamedTuple):
     """One text in a definition, such as the body of a computed field.
 
-    `kind` is "body", "signature", "field", "default", "compute", "check", "index", "unique",
-    "membership", "role" or the action of a privilege. `name` is the name of the field, constraint,
-    index, resource or role, or "" if there is none.
+    `kind` is "body", "signature", "field", "default", "compute", "result" (the type of a computed
+    field), "check", "index", "unique", "membership", "role" or the action of a privilege. `name` is
+    the name of the field, constraint, index, resource or role, or "" if there is none.
     """
 
     kind: str
@@ -158,7 +158,7 @@ def _check_body(function: FunctionDefinition, inference: Inference) -> None:
 def _check_signature(function: FunctionDefinition, inference: Inference) -> None:
     assert function.signature is not None
     node = inference.types.parsed_type(function.signature)
-    declared = inference.annotation(node, has_variables=True)
+    declared = inference.annotation(node)
     if not isinstance(declared, Function | Overloads | Unknown):
         text = f"The signature `{type_text(declared)}` is not a function type"
         inference.reporter.error(text, node.span)
@@ -192,6 +192,9 @@ def _collection_checks(coll: CollectionDefinition) -> Iterator[Check]:
             Site("compute", computed.name, computed.body),
             partial(_check_computed, coll, computed),
         )
+        if computed.signature is not None:
+            site = Site("result", computed.name, computed.signature)
+            yield site, partial(_check_annotation, computed.signature)
     predicate = Function((Document(coll.name),), None, _PREDICATE_RESULT)
     for check in coll.checks:
         run = partial(_check_lambda, text=check.body, signature=predicate)
@@ -203,21 +206,25 @@ def _collection_checks(coll: CollectionDefinition) -> Iterator[Check]:
 
 
 def _check_field_type(field: FieldDefinition, inference: Inference) -> None:
-    """Check the defaults inside a field's type, and that arrays hold references."""
+    """Check the defaults inside a field's type, and that it refers to documents with `Ref`."""
     types = inference.types
-    for node in walk_nodes(types.parsed_type(field.signature)):
+    pending: list[nodes.Node] = [types.parsed_type(field.signature)]
+    while pending:
         types.work.charge(1)
-        match node:
+        match node := pending.pop():
+            case nodes.TypeApplication(name="Ref"):
+                continue
             case nodes.TypeField(default=default) if default is not None:
                 expected = types.written_type(node.type, lambda _: None)
                 found = inference.infer(default, {})
                 inference.reporter.expect(default, found, expected, Use.STORED)
-            case nodes.TypeApplication(
-                name="Array", arguments=(nodes.TypeName(name=name) as element,)
-            ) if types.collection(name) is not None:
-                hint = Hint(f"Use `Ref<{name}>`.", element.span)
-                text = f"An array cannot store `{name}` documents, only references to them"
-                inference.reporter.error(text, element.span, hint)
+            case nodes.TypeName(span=span):
+                named = types.written_type(node, lambda _: None)
+                if isinstance(named, Document):
+                    hint = Hint(f"Use `Ref<{named.name}>` to store a reference.", span)
+                    text = f"Type `{type_text(named)}` is not persistable"
+                    inference.reporter.error(text, span, hint)
+        pending += [node.type] if isinstance(node, nodes.TypeField) else children(node)
 
 
 def _check_default(field: FieldDefinition, inference: Inference) -> None:
@@ -226,6 +233,10 @@ def _check_default(field: FieldDefinition, inference: Inference) -> None:
     node = parse_expression(field.default)
     expected = inference.types.stored_type(field.signature)
     inference.reporter.expect(node, inference.infer(node, {}), expected, Use.STORED)
+
+
+def _check_annotation(text: str, inference: Inference) -> None:
+    inference.annotation(inference.types.parsed_type(text))
 
 
 def _check_computed(coll: CollectionDefinition, field: ComputedField, inference: Inference) -> None:

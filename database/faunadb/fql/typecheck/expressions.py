@@ -15,6 +15,7 @@ from typing import Any
 
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, Span
+from faunadb.fql.typecheck.annotations import GENERIC_TYPES
 from faunadb.fql.typecheck.collection_calls import WRITES, CollectionCalls
 from faunadb.fql.typecheck.compatibility import Mismatch, Use, error_text, find_mismatch
 from faunadb.fql.typecheck.library import (
@@ -117,11 +118,17 @@ class Inference:
     def lambda_(
         self, node: AnyLambda, names: Names, signature: Function | None = None
     ) -> tuple[Type, Type]:
-        """Return the types of a lambda and of its body. `signature` supplies its parameters."""
-        signature = signature or Function((), None, ANY)
+        """Return the types of a lambda and of its body.
+
+        `signature` supplies the types of the parameters. Without it, a parameter gets the type that
+        the body requires of it outside any condition.
+        """
         own, variadic = [_THIS], None
         if isinstance(node, nodes.Lambda):
             own, variadic = [parameter.name for parameter in node.parameters], node.variadic
+        is_declared = signature is not None
+        if signature is None:
+            signature = Function(tuple([self.reporter.parameter() for _ in own]), None, ANY)
         parameters = [signature.parameter(position) for position in range(len(own))]
         inner = self.inner_scope(names)
         inner.update(zip(own, parameters, strict=True))
@@ -131,20 +138,22 @@ class Inference:
                 "Array", signature.parameter(len(own)) if is_known else ANY
             )
         result = self.infer(node.body, inner)
+        if not is_declared:
+            parameters = [self.reporter.required(parameter) for parameter in parameters]
         return function(parameters, None if variadic is None else ANY, result), result
 
-    def annotation(self, node: nodes.Type, *, has_variables: bool = False) -> Type:
-        """Convert a written type and report its unknown names.
+    def annotation(self, node: nodes.Type) -> Type:
+        """Convert a written type and report its errors. One letter can be a type variable."""
 
-        With `has_variables`, an unknown name of one letter is a type variable.
-        """
-
-        def report(named: nodes.TypeName) -> None:
+        def report(named: nodes.TypeName | nodes.TypeApplication) -> None:
             name, span = named.name, named.span
             if name in _LOWERCASE_TYPE_NAMES:
                 text = f"Unknown type `{name}`. Did you mean `{_LOWERCASE_TYPE_NAMES[name]}`?"
                 self.reporter.warnings.append(Diagnostic(text, span))
-            elif len(name) > 1 or not has_variables:
+            elif isinstance(named, nodes.TypeApplication) and name in GENERIC_TYPES:
+                expected = "document type" if name.endswith("Ref") else "type"
+                self.reporter.error(f"`{name}` takes one {expected} as its argument", span)
+            elif len(name) > 1:
                 hints = self.reporter.suggestion(name, span, self.global_names)
                 self.reporter.error(f"Unknown type `{name}`", span, *hints)
 
@@ -476,8 +485,10 @@ class _Calls:
                 self._argument(argument, signature.parameter(position), bound, names)
                 for position, argument in enumerate(arguments)
             ]
-        if callee.coll is not None and not self._inference.types.is_opaque:
-            typed = list(zip(arguments, given, strict=True))
+        typed = list(zip(arguments, given, strict=True))
+        if callee.system_coll and name in WRITES:
+            self._collections.check_system_write(callee.system_coll, name, typed[0])
+        elif callee.coll is not None and not self._inference.types.is_opaque:
             if callee.index is not None:
                 self._collections.check_lookup(callee.coll, callee.index, typed)
             elif name in WRITES:

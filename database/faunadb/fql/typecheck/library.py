@@ -8,6 +8,8 @@ from functools import cache
 from string import Template
 
 from faunadb.cache import memoized, text_bytes
+from faunadb.fql.catalog import system_collections
+from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_type
@@ -15,6 +17,7 @@ from faunadb.fql.typecheck.annotations import SYSTEM_DOCUMENTS, static_type
 from faunadb.fql.typecheck.signatures import DEFINITION_TYPES, MODULES, SECRET_TYPES
 from faunadb.fql.typecheck.static_types import (
     ANY,
+    NEVER,
     Container,
     Document,
     Function,
@@ -34,6 +37,7 @@ from faunadb.fql.typecheck.static_types import (
     tuple_of,
     union,
 )
+from faunadb.model.schema import SystemCollection
 
 Bindings = dict[str, Type]
 _RECEIVER = "Receiver"  # Stands for `$doc` and `$coll` while a signature is parsed.
@@ -59,6 +63,14 @@ def built_in_member(owner: str, name: str, document: str = "") -> Type | None:
 def member_names(owner: str) -> list[str]:
     """Return the names of the members of a registry owner."""
     return [name for name in DECLARATIONS.get(owner, ()) if name.isidentifier()]
+
+
+@cache
+def definition_type(coll: str) -> Type:
+    """Return the type of the fields that can be written to the system collection `coll`."""
+    text = system_collections.DEFINITION_TYPES[SystemCollection(SYSTEM_BY_NAME[coll])]
+    # `Query` stands for FQL v4 code, which no value can hold.
+    return static_type(parse_type(text), lambda node: NEVER if node.name == "Query" else ANY)
 
 
 @memoized(lambda *texts: _MEMBER_BYTES + text_bytes(*texts))

@@ -98,8 +98,8 @@ def _member_nodes(member: nodes.Member, site: Site) -> Sequence[Node]:
     match member, site.kind:
         case nodes.DefinedField(), "field" | "default" if member.name.text == site.name:
             return [member.default if site.kind == "default" and member.default else member.type]
-        case nodes.ComputedField(), "compute" if member.name.text == site.name:
-            return [member.body]
+        case nodes.ComputedField(), "compute" | "result" if member.name.text == site.name:
+            return [member.type if site.kind == "result" and member.type else member.body]
         case nodes.Check(), "check" if member.name.text == site.name:
             return [member.body]
         case nodes.Index(), "index" if member.name.text == site.name:

@@ -46,12 +46,14 @@ class Member(msgspec.Struct, frozen=True):
 
     `element` is the binding of the type variable `A` in `type`, if the value has elements. `coll`
     is set for a built-in member of a user collection or of its documents, and `index` for an index.
+    `system_coll` is the name of the system collection that the value is or belongs to, if any.
     """
 
     type: Type
     element: Type | None = None
     coll: CollectionDefinition | None = None
     index: IndexDefinition | None = None
+    system_coll: str = ""
 
 
 _UNKNOWN = Member(ANY)
@@ -127,7 +129,8 @@ class Members:
         if built_in_global(module.name) is not None:
             document = DEFINITION_TYPES.get(module.name, module.name)
             found = built_in_member(module.name, name, document)
-            return None if found is None else Member(found)
+            system_coll = module.name if document in SYSTEM_DOCUMENTS else ""
+            return None if found is None else Member(found, system_coll=system_coll)
         coll = self._types.collection(module.name)
         if coll is None:
             return _UNKNOWN
@@ -146,7 +149,8 @@ class Members:
         if name == "exists" and document.presence is not Presence.PRESENT:
             return Member(function((), None, BOOLEAN))
         if document.name in SYSTEM_DOCUMENTS:
-            return Member(_system_document_member(document.name, name) or ANY)
+            declared = _system_document_member(document.name, name)
+            return Member(declared or ANY, system_coll=SYSTEM_DOCUMENTS[document.name])
         coll = self._types.collection(document.name)
         if coll is None:
             return _UNKNOWN

@@ -9,7 +9,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
 from faunadb.fql.typecheck.compatibility import Mismatch, Problem, Use, find_mismatch
 from faunadb.fql.typecheck.schema_types import SchemaTypes
-from faunadb.fql.typecheck.static_types import ANY, Record, Type
+from faunadb.fql.typecheck.static_types import ANY, Record, Type, Unknown
 
 _SUGGESTED_ERRORS_MAX = 8
 _CANDIDATES_MAX = 256
@@ -33,6 +33,20 @@ class Reporter:
         self.conditions = 0
         # The types of both branches of each `if`, by the `id()` of its node.
         self.branches: dict[int, tuple[Type, Type]] = {}
+        # By `id()`: the type of an undeclared parameter, `conditions` at its lambda, and the type
+        # that its first unconditional use requires.
+        self._parameters: dict[int, tuple[Type, int, Type | None]] = {}
+
+    def parameter(self) -> Type:
+        """Return a new unknown type for a parameter, whose uses `expect` then observes."""
+        unknown = Unknown(ANY.name)
+        self._parameters[id(unknown)] = unknown, self.conditions, None
+        return unknown
+
+    def required(self, parameter: Type) -> Type:
+        """Return the type that the uses of a `parameter` require, and stop observing them."""
+        _, _, required = self._parameters.pop(id(parameter))
+        return required or ANY
 
     def error(self, message: str, span: Span, *hints: Hint) -> Type:
         """Record an error and return `Any`, so that checking can continue."""
@@ -70,6 +84,8 @@ class Reporter:
             self.expect(node.otherwise, otherwise, expected, use)
             self.conditions -= 1
             return
+        if use is Use.PASSED and self._parameters.get(id(given)) == (given, self.conditions, None):
+            self._parameters[id(given)] = given, self.conditions, expected
         found = find_mismatch(self._types, given, expected, use)
         if found is not None:
             self.mismatch(node, found)

@@ -46,7 +46,7 @@ _Key = tuple[int, int]  # The system collection and the ID of a definition.
 
 def check_schema_types(rt: Runtime) -> None:
     """Raise `invalid_schema` if the query added a type error, or enabled checks that would fail."""
-    findings = _new_errors(rt)
+    findings = new_type_errors(rt)
     if findings:
         raise invalid_update(_render(rt, rt.view, findings))
     inherited = rt.context.typechecked
@@ -59,7 +59,7 @@ def check_schema_types(rt: Runtime) -> None:
 
 def check_file_types(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
     """Raise `InvalidSchemaFiles` if the push of `files` added a type error."""
-    findings = _new_errors(rt)
+    findings = new_type_errors(rt)
     if findings:
         raise InvalidSchemaFiles(render_findings(findings, parsed, files, rt.caller.role))
 
@@ -90,7 +90,7 @@ def _render(rt: Runtime, view: View, findings: Sequence[Finding]) -> str:
     return render_findings(findings, parse_files(files), files, rt.caller.role)
 
 
-def _new_errors(rt: Runtime) -> list[Finding]:
+def new_type_errors(rt: Runtime) -> list[Finding]:
     """Return the errors that the definitions have now, and did not have before the query."""
     if not rt.context.typechecked or not any(coll in KINDS for coll, _ in rt.redefined):
         return []

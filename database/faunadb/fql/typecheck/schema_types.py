@@ -14,7 +14,7 @@ from faunadb.fql.runtime.documents import MODULES
 from faunadb.fql.runtime.names import type_names
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_lambda
-from faunadb.fql.typecheck.annotations import SYSTEM_DOCUMENTS, static_type
+from faunadb.fql.typecheck.annotations import GENERIC_TYPES, SYSTEM_DOCUMENTS, static_type
 from faunadb.fql.typecheck.signatures import DEFINITION_TYPES
 from faunadb.fql.typecheck.static_types import (
     ANY,
@@ -78,11 +78,12 @@ class SchemaTypes:
         return Unknown(name) if is_built_in or "." in name else None
 
     def written_type(self, node: nodes.Type, on_unknown: Callable[[Any], object]) -> Type:
-        """Convert a written type. `on_unknown` receives the node of each unknown name."""
+        """Convert a written type. `on_unknown` receives the node of each invalid part."""
         self.work.charge(1 + (node.span[1] - node.span[0]) // _CHARS_PER_UNIT)
 
         def resolve(named: nodes.TypeName | nodes.TypeApplication) -> Type:
-            found = self.named_type(named.name)
+            is_misapplied = isinstance(named, nodes.TypeApplication) and named.name in GENERIC_TYPES
+            found = None if is_misapplied else self.named_type(named.name)
             if found is None:
                 on_unknown(named)
             return found or ANY

@@ -25,6 +25,7 @@ valid:
   - '[{ title: "A", pages: 1 }, { title: "B", pages: 2, rating: 1.5 }].map(data => Book.create(data))'
   # Indexes
   - Reader.byEmail(null).count()
+  - Reader.byCity(if (1 > 2) "Bern" else null).count()
   - 'Reader.byTier("plus", { from: "A", to: null }).count()'
   - Book.byTag("atlas").count()
   - 'Book.byLength({ from: 1.5, to: [100, "Z"] }).count()'
@@ -59,6 +60,10 @@ valid:
   - Reader.byId(1)!.shout.length
   - 'let total = n => total(n, 1); total(2)'
   - 'let f: (Book) => Number = b => b.pages; f(Book.byId(1))'
+  - 'let size = x => if (x isa String) x.length else x * 2; size("a") + size(1)'
+  - 'let find = city => Reader.byCity(city); find(null)'
+  - 'let later = x => () => x * 2; later(1)()'
+  - 'let fallback = x => (x ?? 0) * 2; fallback(null)'
   - lend.definition!.name + Function("total")(1)
   # Definitions, time travel, and a change of the schema
   - Collection.all().map(c => [c.name, c.indexes, c.data?.x]).toArray()
@@ -109,7 +114,6 @@ mistakes:
   - ['let all: Array<Book> = Book.all(); all', 'Type `Set<Book>` is not a subtype of `Array<Book>`']
   # Writes
   - ['Book.create({ title: "T", pages: "front" })', 'Type `String` is not a subtype of `Int`']
-  - ['Book.create({ title: "T", pages: 1.5 })', 'Type `Double` is not a subtype of `Int`']
   - ['Book.create({ title: "T" })', 'does not have field `pages`']
   - ['Book.create({ title: "T", pages: 1, tag: ["a"] })', 'contains extra field `tag`']
   - ['Book.create({ title: "T", pages: 1, tags: ["a", 1] })', 'Type `Int` is not a subtype of `String`']
@@ -119,9 +123,13 @@ mistakes:
   - ['Note.create("text")', 'Type `String` is not a subtype of `{ *: Any }`']
   - ['Reader.create({ name: "B" })', 'does not have field `address`']
   - ['Reader.byId(1)!.update({ tier: "gold" })', 'Type `"gold"` is not a subtype of `"basic" | "plus"`']
-  - ['Reader.byId(1)!.update({ name: null })', 'Type `Null` is not a subtype of `String`']
+  - ['Book.create({ title: null, pages: 1 })', 'Type `Null` is not a subtype of `String`']
+  - ['Book.byId(1)!.update({ id: 2 })', 'contains extra field `id`']
+  - ['Collection.create({ name: "C", index: {} })', 'Did you mean `indexes`?']
+  - ['Function.create({ name: "f" })', 'does not have field `body`']
+  - ['Book.definition.update({ history_days: "3" })', 'Type `String` is not a subtype of `Long | Null`']
   - ['Reader.byId(1)?.update({ address: { town: "X" } })', 'contains extra field `town`']
-  - ['Reader.byId(1)!.update({ shout: "X" })', 'Cannot write to computed field `shout`']
+  - ['Reader.byId(1)!.update({ shout: "X" })', 'contains extra field `shout`']
   - ['Reader.byId(1)!.replace({ name: "B", address: {} })', 'does not have field `city`']
   - ['Loan.create({ reader: Book.byId(1), book: Book.byId(1) })', 'Type `Ref<Book>` is not a subtype of `Ref<Reader>`']
   - ['Loan.create({ reader: "1", book: Book.byId(1) })', 'Type `String` is not a subtype of `Ref<Reader>`']
@@ -142,5 +150,7 @@ mistakes:
   - ['lend(Book.byId(1), Book.byId(1))', 'Type `Ref<Book>` is not a subtype of `Ref<Reader>`']
   - ['lend(Reader.byId(1), Book.byId(1)).title', 'Type `Loan` does not have field `title`']
   - ['total(1, "2")', 'Type `String` is not a subtype of `Number`']
+  - ['let double = x => x * 2; double("a")', 'Type `String` is not a subtype of `Number`']
+  - ['let f: (Int) => Int = x => x; f(1.5)', 'Type `Double` is not a subtype of `Int`']
   - ['thickest(1)', 'Expected 0, received 1']
   - ['longest()!.weight', 'Type `Book` does not have field `weight`']

@@ -63,6 +63,12 @@ REJECTED = [
     (field("Ref<String>"), "is not persistable"),
     (field("Array<Int, String>"), "is not persistable"),
     (field("Array<Book>"), "Use `Ref<Book>`"),
+    (field("{ of: Book? }"), "Use `Ref<Book>`"),
+    (function("a => 1", "(Set<Int, Int>) => Int"), "`Set` takes one type"),
+    (
+        collection("computed_fields: { c: { body: '(.row)', signature: 'Ref<Int>' } }"),
+        "`Ref` takes",
+    ),
     (role("Book", "read: 'b => Votr.all().nonEmpty()'"), "Unbound variable `Votr`"),
     (role("Book", "write: '(a, b) => b.owner == 1'"), "does not have field `owner`"),
     (role("Book", "create: 'b => b.title'"), "`Boolean | Null`"),
@@ -207,7 +213,7 @@ def test_existing_errors_block_neither_repairs_nor_unrelated_changes(
     broken = SCHEMA.replace("book.pages > 0", "book.page > 0").replace("after.book", "after.x")
     broken += "function broken() { [Gone.all(), lost()] }\n"
     with monkeypatch.context() as patch:
-        patch.setattr(schema_changes, "_new_errors", lambda _: [])
+        patch.setattr(schema_changes, "new_type_errors", lambda _: [])
         assert 200 == push(store, broken)["status"]
 
     assert 200 == push(store, broken.replace("collection Note", "collection Memo"))["status"]
