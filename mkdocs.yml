@@ -64,6 +64,7 @@ nav:
           - how-to/kubectl-plugin.md
           - how-to/gitops.md
           - how-to/monitor.md
+          - how-to/slow-queries.md
           - how-to/audit.md
           - how-to/troubleshoot.md
       - Back up and recover:
@@ -75,6 +76,7 @@ nav:
       - Build applications:
           - how-to/declare-database.md
           - how-to/connect.md
+          - how-to/shell.md
           - how-to/schema.md
           - how-to/access-control.md
           - how-to/databases.md

@@ -405,6 +405,13 @@ spec:
                           message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('10m')
                           message: queryTimeout must be between 1s and 10m
+                    slowQueryMilliseconds:
+                      description: >-
+                        Members log each query that takes at least this many milliseconds, without
+                        its values. 0 turns the slow-query log off. If omitted, it is 1000.
+                      type: integer
+                      minimum: 0
+                      maximum: 600000
                     idleTimeout:
                       description: >-
                         The time after which an idle client connection is closed: `1s` to `24h`.
@@ -417,6 +424,12 @@ spec:
                           message: use the units h, m and s, such as 1h30m, or 168h for 7 days
                         - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
                           message: idleTimeout must be between 1s and 24h
+                    console:
+                      description: >-
+                        Whether members serve the web console at `/console/` on the client port.
+                        The console has only the privileges of the secret that its user enters.
+                      type: boolean
+                      default: true
                     corsOrigins:
                       description: >-
                         The origins of the web pages that may use the client API, such as

@@ -13,24 +13,19 @@ from typing import Any, NoReturn
 import click
 
 from fauna_plugin import lifecycle, manifests, output
+from fauna_plugin.console import console
 from fauna_plugin.importing import import_
 from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
 from fauna_plugin.listing import backups
-from fauna_plugin.member_client import (
-    CLIENT_PORT,
-    QueryClient,
-    confirm_clocks,
-    server_certificate,
-    transfer_leadership,
-)
+from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 from fauna_plugin.report import report
-from fauna_plugin.root_secret import root_secret, rotate_root_secret
+from fauna_plugin.root_secret import rotate_root_secret
+from fauna_plugin.shell import shell
 from fauna_plugin.stores import StoreOptions, store_options
 from fauna_plugin.waiting import wait_with_progress
 
 FAILED, USAGE, SHORT_OF_SPACE = 1, 2, 3
 BACKUP, CLUSTER, RESTORE = (f"fauna{kind}s.fauna.dev" for kind in ("backup", "cluster", "restore"))
-PROMPT = "fql> "
 
 
 def _kubectl_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -335,47 +330,9 @@ def logs(
     sys.exit(kubectl.follow("logs", *selection, *flags))
 
 
-@commands.command()
-@click.argument("name")
-@click.option(
-    "-c", "--command", "query", default="", help="Run this query, print the result and exit."
-)
-@_kubectl_options
-@click.pass_obj
-def shell(kubectl: Kubectl, name: str, query: str) -> None:
-    """Open an FQL shell on cluster NAME, using its root secret.
-
-    Each line is one query. Press Ctrl-D to exit.
-    """
-    cluster = kubectl.get(CLUSTER, name)
-    lifecycle.require_awake(cluster)
-    secret, certificate = root_secret(kubectl, cluster), server_certificate(kubectl, cluster)
-    with kubectl.forward(f"service/{name}", CLIENT_PORT) as port:
-        client = QueryClient(port, secret, certificate)
-        try:
-            if query:
-                text, succeeded = client.query(query)
-                click.echo(text)
-                sys.exit(0 if succeeded else FAILED)
-            _repl(client)
-        finally:
-            client.close()
-
-
-for _command in (backups, import_, report, rotate_root_secret, *lifecycle.COMMANDS):
+for _command in (backups, console, shell, import_, report, rotate_root_secret, *lifecycle.COMMANDS):
     _kubectl_options(_command)
     commands.add_command(_command)
-
-
-def _repl(client: QueryClient) -> None:
-    while True:
-        try:
-            line = input(PROMPT if sys.stdin.isatty() else "")
-        except (EOFError, KeyboardInterrupt):
-            click.echo()
-            return
-        if line.strip():
-            click.echo(client.query(line)[0])
 
 
 def _create_and_wait(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:

@@ -1,13 +1,26 @@
-"""The connection of the commands that `kubectl fauna` shares with `faunadb`, such as `shell`."""
+"""The connection of the commands that use a cluster's client API, such as `shell`."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
-from fauna_plugin import lifecycle
-from fauna_plugin.kubectl import Kubectl
-from fauna_plugin.member_client import CLIENT_PORT, server_certificate
+import click
+
+from fauna_plugin.kubectl import Kubectl, Object
+from fauna_plugin.lifecycle import CLUSTER, require_awake
+from fauna_plugin.member_client import client_port_context
 from fauna_plugin.root_secret import root_secret
+from fauna_plugin.tunnel import tunnel
 from faunadb.cli.connection import Connection
+
+
+@contextmanager
+def forward_client_port(kubectl: Kubectl, cluster: Object, port: int = 0) -> Iterator[str]:
+    """Yield the URL of a local port that leads to the client API. A `port` of 0 is a free one."""
+    require_awake(cluster)
+    name, tls = cluster["metadata"]["name"], client_port_context(kubectl, cluster)
+    with tunnel(kubectl, name, tls, partial(click.echo, err=True), port) as local_port:
+        yield f"http://127.0.0.1:{local_port}"
 
 
 @contextmanager
@@ -16,9 +29,6 @@ def connect(kubectl: Kubectl, name: str, database: tuple[str, ...] = ()) -> Iter
 
     Raises `Refused` if the cluster is hibernated or the user may not read its Secrets.
     """
-    cluster = kubectl.get("faunaclusters.fauna.dev", name)
-    lifecycle.require_awake(cluster)
-    secret, certificate = root_secret(kubectl, cluster), server_certificate(kubectl, cluster)
-    with kubectl.forward(f"service/{name}", CLIENT_PORT) as port:
-        endpoint = f"{'https' if certificate else 'http'}://127.0.0.1:{port}"
-        yield Connection(endpoint, secret, database, certificate, is_forwarded=True)
+    cluster = kubectl.get(CLUSTER, name)
+    with forward_client_port(kubectl, cluster) as endpoint:
+        yield Connection(endpoint, root_secret(kubectl, cluster), database, is_forwarded=True)

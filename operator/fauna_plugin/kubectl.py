@@ -7,11 +7,15 @@ namespace and the context.
 """
 
 import json
+import queue
 import re
+import shlex
 import subprocess
+import tempfile
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import IO, Any
 
 Object = dict[str, Any]
 
@@ -38,6 +42,10 @@ class Kubectl:
     def with_options(self, **overrides: str) -> "Kubectl":
         """Return a copy with a different `namespace` or `context`."""
         return Kubectl(**{**self._options, **overrides})
+
+    def command_line(self, *arguments: str) -> str:
+        """Return the shell command that runs kubectl with `arguments`."""
+        return shlex.join([*self._base_command, *self._namespace_args, *arguments])
 
     def text(self, *arguments: str, stdin: str | None = None) -> str:
         """Run kubectl and return its standard output. Raises `Refused` or `NotFound`."""
@@ -96,19 +104,29 @@ class Kubectl:
             *(*self._base_command, *self._namespace_args, "port-forward", target, f":{port}"),
             *("--address", "127.0.0.1"),
         )
-        process = subprocess.Popen(  # noqa: S603
-            command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-        )
-        assert process.stdout is not None
-        assert process.stderr is not None
-        try:
-            found = FORWARDED_PORT.search(process.stdout.readline())
-            if found is None:
+        with tempfile.TemporaryFile("w+") as errors:
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, text=True)  # noqa: S603
+            first_line: queue.Queue[str] = queue.Queue()
+            reader = threading.Thread(target=_drain, args=(process.stdout, first_line), daemon=True)
+            reader.start()
+            try:
+                try:
+                    found = FORWARDED_PORT.search(first_line.get(timeout=TIMEOUT_S))
+                except queue.Empty:
+                    raise Refused(f"kubectl port-forward timed out after {TIMEOUT_S} s") from None
+                if found is None:
+                    errors.seek(0)
+                    raise Refused(errors.read().strip() or "kubectl port-forward exited")
+                yield int(found[1])
+            finally:
                 process.kill()
-                raise Refused(process.stderr.read().strip() or "kubectl port-forward exited")
-            yield int(found[1])
-        finally:
-            process.kill()
-            process.wait()
-            process.stdout.close()
-            process.stderr.close()
+                process.wait()
+                reader.join(1)  # a wrapper script's child may keep the pipe open
+
+
+def _drain(output: IO[str], first_line: queue.Queue[str]) -> None:
+    """Read all of `output`. kubectl prints a line for each connection, and must not block."""
+    with output:
+        first_line.put(output.readline())
+        for _ in output:
+            pass

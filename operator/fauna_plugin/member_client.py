@@ -1,10 +1,9 @@
-"""Requests to members through `kubectl port-forward`: queries and admin requests.
+"""Requests to members through `kubectl port-forward`, and the TLS that protects them.
 
 All credentials come from Secrets, so the user's RBAC permissions decide what the plugin can do. A
 private key is written to a temporary file only for as long as it takes to load it.
 """
 
-import json
 import ssl
 import tempfile
 from base64 import b64decode
@@ -19,7 +18,13 @@ CLIENT_PORT, ADMIN_PORT = 8443, 8444
 TIMEOUT_S = 60.0
 
 
-def server_certificate(kubectl: Kubectl, cluster: Object) -> str:
+def client_port_context(kubectl: Kubectl, cluster: Object) -> ssl.SSLContext | None:
+    """Return the context that verifies a member's client port, or None if TLS is disabled."""
+    certificate = _server_certificate(kubectl, cluster)
+    return _pinned_context(certificate) if certificate else None
+
+
+def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})
     match tls.get("mode", "SelfSigned"):
@@ -29,39 +34,6 @@ def server_certificate(kubectl: Kubectl, cluster: Object) -> str:
             stored = kubectl.get("secret", tls["secret"]["serverSecretName"])
             return b64decode(stored["data"]["tls.crt"]).decode()
     return ""
-
-
-class QueryClient:
-    """Sends FQL queries to a cluster's client port, which is forwarded to the local `port`.
-
-    `certificate` is the members' server certificate or its CA, or "" for plain HTTP.
-    """
-
-    def __init__(self, port: int, secret: str, certificate: str = "") -> None:
-        self._http = httpx.Client(
-            base_url=f"{'https' if certificate else 'http'}://127.0.0.1:{port}",
-            verify=_pinned_context(certificate) if certificate else False,
-            headers={"Authorization": f"Bearer {secret}", "x-format": "simple"},
-            timeout=TIMEOUT_S,
-            trust_env=False,
-        )
-
-    def query(self, query: str) -> tuple[str, bool]:
-        """Return the formatted result or error of a query, and whether the query succeeded.
-
-        Raises `Refused` if no valid response arrives.
-        """
-        try:
-            body = self._http.post("/query/1", json={"query": query}).json()
-        except (httpx.HTTPError, ValueError) as error:
-            raise Refused(f"no valid response from the cluster: {error}") from error
-        if "error" in body:
-            return body.get("summary") or _format_error(body["error"]), False
-        return json.dumps(body.get("data"), indent=2, ensure_ascii=False), True
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._http.close()
 
 
 def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:

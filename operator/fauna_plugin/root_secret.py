@@ -34,6 +34,14 @@ def root_secret(kubectl: Kubectl, cluster: Object) -> str:
     return b64decode(data[key]).decode().strip()
 
 
+def root_secret_command(kubectl: Kubectl, cluster: Object) -> str:
+    """Return a shell command with which the user can print the value of the root Secret."""
+    name, key = _source(cluster)
+    template = f'go-template={{{{index .data "{key}" | base64decode | println}}}}'
+    scoped = kubectl.with_options(namespace=cluster["metadata"]["namespace"])
+    return scoped.command_line("get", "secret", name, "-o", template)
+
+
 @click.command("rotate-root-secret")
 @click.argument("name")
 @click.option(

@@ -4,6 +4,7 @@ import re
 from functools import partial
 from pathlib import Path
 
+import httpx
 import pytest
 
 from devcluster.commands import wait_for
@@ -54,3 +55,34 @@ def test_transfer_leader_changes_the_leader(terminal: Terminal) -> None:
         assert (0, True) == (code, f"{member} is the leader" in output)
         is_leader = partial(terminal.is_leader, member)
         wait_for(f"{member} to lead", is_leader, seconds_max=TIMEOUT_S)
+
+
+def test_console_stays_at_its_address_while_members_are_replaced(terminal: Terminal) -> None:
+    """Each pod is deleted in turn, so the one behind the port forward is among them."""
+    with terminal.start("console", "orders", "--no-browser") as process:
+        try:
+            lines = [process.stdout.readline() for _ in range(4)]
+            address = lines[0].split()[-1]
+            code, secret = terminal.run(lines[3])
+            assert 0 == code
+            assert "<html" in httpx.get(address, timeout=TIMEOUT_S, trust_env=False).text
+
+            def all_reachable() -> bool:
+                try:
+                    response = httpx.get(
+                        address.replace("/console/", "/cluster/1/status"),
+                        headers={"authorization": f"Bearer {secret.strip()}"},
+                        timeout=TIMEOUT_S,
+                        trust_env=False,
+                    ).raise_for_status()
+                except httpx.HTTPError:
+                    return False
+                return all(each["reachable"] for each in response.json()["members"])
+
+            for member in terminal.database.status()["members"]:
+                assert 0 == terminal.run(f"kubectl -n shop delete pod {member['name']}")[0]
+                wait_for("all members to be reachable", all_reachable, seconds_max=TIMEOUT_S)
+        finally:
+            process.terminate()
+    assert 0 == process.returncode
+    assert 0 == terminal.run("kubectl fauna -n shop status orders --wait")[0]

@@ -229,3 +229,10 @@ def test_backup_encryption_guide(tmp_path: Path) -> None:
     assert {b"FaunaEN1"} == {block[:8] for block in stored}
     assert 2 == len({block[8:16] for block in stored})  # the archiver followed the rotation
     assert any(b"Ada" in path.read_bytes() for path in tmp_path.glob("*/restored/snap-*/*"))
+
+
+def test_shell_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/shell.md", tmp_path)
+
+    assert '"Dune by Herbert"' in output
+    assert 3 == len(re.findall(r"^  data: \[$", output, re.MULTILINE))

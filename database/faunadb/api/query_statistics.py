@@ -1,6 +1,23 @@
 """Counts and durations of the queries that clients have sent to this member."""
 
+import math
+from collections.abc import Callable
+
+import msgspec
+
 from faunadb.histogram import Histogram
+from faunadb.node.query.request import Caller, Outcome
+
+
+class SlowQuery(msgspec.Struct, frozen=True):
+    """A query that reached the threshold. It contains the client's data, unfiltered."""
+
+    duration_s: float
+    caller: Caller
+    body: bytes
+    outcome: Outcome
+    tags: str
+    traceparent: str
 
 
 class QueryStatistics:
@@ -9,3 +26,11 @@ class QueryStatistics:
     def __init__(self) -> None:
         self.durations = Histogram()
         self.failed_total = 0  # responses with a status other than 200
+        self.slow_total = 0
+        self.slow_s = math.inf  # the threshold
+        self.on_slow: Callable[[SlowQuery], None] = lambda _: None
+
+    def add_slow(self, query: SlowQuery) -> None:
+        """Count a query that took at least `slow_s`, and pass it to `on_slow`."""
+        self.slow_total += 1
+        self.on_slow(query)

@@ -31,7 +31,7 @@ from faunadb.api.imports import ImportResponses
 from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, PingScope, no_audit
-from faunadb.api.query_statistics import QueryStatistics
+from faunadb.api.query_statistics import QueryStatistics, SlowQuery
 from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
 from faunadb.api.schema import (
@@ -315,7 +315,7 @@ class Routes:
         self.streams.start(query, respond, is_revoked)
 
     def _query(self, request: Request, respond: Respond) -> None:
-        headers = request.headers
+        headers, body = request.headers, request.body
         try:
             caller = self._caller(request)
             options = read_options(headers)
@@ -332,6 +332,9 @@ class Routes:
             self.queries.durations.add(took_s)
             if outcome.http_status != 200:
                 self.queries.failed_total += 1
+            if took_s >= self.queries.slow_s:
+                trace = headers.get("traceparent", "")
+                self.queries.add_slow(SlowQuery(took_s, caller, body, outcome, tags, trace))
             if isinstance(outcome, QueryResponse) and outcome.password_checks:
                 self.failures.throttle(
                     outcome, source, lambda o: respond(query_response(o, form, tags, took_ms))

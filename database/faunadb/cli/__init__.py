@@ -7,6 +7,7 @@
     archive                    archive the log             backup_commands.py, archive.py
     export                     export a database           export/
     import                     load exported data          importer/
+    shell                      run queries                 shell/, connection.py
     inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
 The exit codes are defined in `server/exit_codes.py`.

@@ -36,7 +36,7 @@ class Connection:
     secret: str = field(repr=False)  # as the user gave it; `scoped_secret` adds the database
     database: tuple[str, ...] = ()  # the path from the secret's own database
     ca_pem: str = field(default="", repr=False)  # "" selects the default trust store
-    is_forwarded: bool = False  # a port forward, whose host name is not in the certificate
+    is_forwarded: bool = False  # the endpoint is the tunnel of `kubectl fauna`
 
     @property
     def scoped_secret(self) -> str:
@@ -57,7 +57,6 @@ class Connection:
             return None
         context = ssl.create_default_context(cadata=self.ca_pem or None)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-        context.check_hostname = not (self.is_forwarded and self.ca_pem)
         return context
 
     def client_arguments(self, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
@@ -96,6 +95,8 @@ class Connection:
                 f"cannot use the database {'/'.join(self.database)}: it does not exist, or the "
                 "secret is not an admin secret of a database above it"
             )
+        if self.is_forwarded:
+            return "the root secret was rejected; if it has been rotated, run the command again"
         return "the secret was rejected; pass a valid one with --secret-file or FAUNA_SECRET"
 
 

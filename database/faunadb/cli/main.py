@@ -16,6 +16,7 @@ from faunadb.cli.backup_commands import BACKUP_COMMANDS
 from faunadb.cli.compact import compact
 from faunadb.cli.export.command import export
 from faunadb.cli.importer.command import import_
+from faunadb.cli.shell.command import shell
 from faunadb.errors import Corrupt, Unavailable
 from faunadb.server.exit_codes import (
     IDENTITY_OR_CORRUPTION,
@@ -342,6 +343,14 @@ def dev_member(parent: int, settings: str) -> None:
     help="Longest time that a query may take, whatever timeout its client requests.",
 )
 @click.option(
+    "--slow-query-ms",
+    type=click.IntRange(0, 600_000),
+    default=Tuning.slow_query_ms,
+    show_default=True,
+    metavar="MILLISECONDS",
+    help="Log each query that takes at least this long, without its values. 0 turns this off.",
+)
+@click.option(
     "--idle-timeout",
     "idle_timeout_s",
     type=click.IntRange(min=1),
@@ -491,6 +500,7 @@ def confirm_clock(**connection: Any) -> None:
 commands.add_command(compact)
 commands.add_command(export)
 commands.add_command(import_)
+commands.add_command(shell)
 
 
 @commands.group()

@@ -39,7 +39,7 @@ from faunadb.model.codec import (
     decode_payload,
     transactions_in,
 )
-from faunadb.model.schema import Schema
+from faunadb.model.schema import Document, Schema, database_path
 from faunadb.node.audit import audited
 from faunadb.node.leader import Tip
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
@@ -315,17 +315,28 @@ class AppliedState:
         claim, is_scoped = caller.claim, caller.path or caller.requested_role not in ("", "admin")
         if claim is None or claim.kind != "key" or is_scoped:
             return False
-        ts = max(self.last_ts, now_us)
+        path, key = self.locate(caller, now_us)
+        return path == database_path(()) and key is not None and key.data.get("role") == "admin"
+
+    def locate(self, caller: Caller, now_us: int = 0) -> tuple[str | None, Document | None]:
+        """Return the path of the caller's database and its key or token, by the stored state.
+
+        The path is None if the state does not accept the caller. A JWT is not verified.
+        """
+        ts, claim = max(self.last_ts, now_us), caller.claim
         try:
             with self._kv.read() as reader:
                 root = self._engine.view(reader, _no_schema, ts, _defer_id_to_worker)
-                view, key = select_database(root, claim, ())
-                return key is not None and key.data.get("role") == "admin" and not view.ancestors
+                if claim is not None and claim.kind == "jwt":
+                    view, secret = root.database(claim.database), None
+                else:
+                    view, secret = select_database(root, claim, caller.path)
+                return None if view is None else database_path(view.ancestors), secret
         except Unauthorized:
-            return False
+            pass
         except INTERNAL_ERRORS as error:
             self._engine.on_internal_error(error)
-            return False
+        return None, None
 
     def tenant_of(self, caller: Caller) -> Tenant:
         if caller.claim is None and not caller.path:

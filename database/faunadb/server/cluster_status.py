@@ -109,14 +109,17 @@ class StatusCollector:
         for done in waiting:
             done(status)
 
+    def _disk_use(self) -> tuple[int, int] | tuple[None, None]:
+        try:
+            total_bytes = self._files.total_bytes()
+            return total_bytes - self._files.free_bytes(), total_bytes
+        except OSError:
+            return None, None
+
     def _own_report(self) -> MemberReport:
         member, durations = self._member, self._queries.durations
         self._version = self._version or version("faunadb-kubernetes")
-        try:
-            total_bytes = self._files.total_bytes()
-            used_bytes = total_bytes - self._files.free_bytes()
-        except OSError:
-            total_bytes = used_bytes = None
+        used_bytes, total_bytes = self._disk_use()
         return MemberReport(
             version=self._version,
             uptime_s=round(self._loop.time() - self._started_s, 3),

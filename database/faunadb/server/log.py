@@ -46,9 +46,16 @@ class Logger:
 
     def audit(self, action: str, fields: dict[str, object]) -> None:
         """Write an entry of the audit log (`docs/how-to/audit.md`), whatever `level_min` is."""
-        if not self._json:  # Clients choose some of the values, which must not forge a line.
-            fields = {key: json.dumps(value) for key, value in fields.items()}
-        self._write("audit", "notice", {"action": action, **fields})
+        self._write("audit", "notice", {"action": action, **self._quoted(fields)})
+
+    def slow_query(self, fields: dict[str, object]) -> None:
+        """Write an entry of the slow-query log (`docs/how-to/slow-queries.md`)."""
+        if "warning" in self._levels:
+            self._write("slow_query", "warning", self._quoted(fields))
+
+    def _quoted(self, fields: dict[str, object]) -> dict[str, object]:
+        """Quote values that clients choose, so that they cannot forge a line of the text format."""
+        return fields if self._json else {key: json.dumps(value) for key, value in fields.items()}
 
     def _write(self, event: str, level: str, fields: dict[str, object]) -> None:
         now = time.time()

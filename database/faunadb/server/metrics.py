@@ -98,6 +98,11 @@ class _Collector:
             "Time from receiving a complete request to starting its response.",
             http_state.durations,
         )
+        yield _counter(
+            "slow_queries",
+            "Queries that reached the slow-query threshold, including those that were not logged.",
+            http_state.queries.slow_total,
+        )
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
             "db_size_bytes", "Size of the state file, including free pages.", disk.state_bytes

@@ -49,6 +49,7 @@ from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
 from faunadb.server.memory import cache_bytes_max, configure_collector, worker_limits
 from faunadb.server.settings import MemberSettings
+from faunadb.server.slow_queries import SlowQueryLog
 from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.system import SystemClock, SystemRandom
 from faunadb.server.time_keeper import TimeKeeper
@@ -80,11 +81,11 @@ class RunningMember:
         flush_peers: Callable[[], None] = lambda: None,
     ) -> None:
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
-        self.directory, restored = opened
+        self.settings, (self.directory, restored) = settings, opened
         identity = self.directory.identity
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
-        logger = self._logger = Logger(settings.log_format, settings.name, settings.log_level)
+        logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
         key, incarnation = identity.cursor_key, incarnation_bytes(identity)
         assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
         self.workers = WorkerPool(
@@ -203,6 +204,11 @@ class RunningMember:
         while member.core.role is Role.LEADER and self._loop.time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
 
+    def database_of(self, caller: Caller) -> str | None:
+        """Return the path of the caller's database, or None if this member does not know it."""
+        found = self.node.act(self.state.locate, caller)
+        return None if found is None else found[0]
+
     def close(self) -> None:
         """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
         self.node.stop()
@@ -273,6 +279,9 @@ class MemberDatabase:
         """Start serving from `running`. `queries` are the statistics of the client port."""
         self.running = running
         self.collector = StatusCollector(running.node.member, running.peers, running.files, queries)
+        queries.slow_s = running.settings.tuning.slow_query_ms / 1000 or math.inf
+        log = SlowQueryLog(running.logger.slow_query, running.database_of, time.monotonic)
+        queries.on_slow = log.add
 
     @property
     def node(self) -> MemberDriver | None:

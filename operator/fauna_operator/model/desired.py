@@ -136,6 +136,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     log_level: str = "info"
     log_format: str = "text"
     query_timeout: str | None = None
+    slow_query_milliseconds: int | None = None
     idle_timeout: str | None = None
     max_connection_age: str | None = None
     shutdown_delay: str = "5s"
@@ -145,6 +146,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     snapshot_log_size: str | None = None
     cors_origins: tuple[str, ...] = ()
     jwks_allow: tuple[str, ...] = ()
+    console: bool = True
 
 
 class ServiceOptions(msgspec.Struct, frozen=True, rename="camel"):

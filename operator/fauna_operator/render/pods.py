@@ -166,6 +166,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             "serve",
             *(f"{flag}={value}" for flag, value in arguments.items()),
             *(f"--cors-origin={origin}" for origin in desired.spec.server.cors_origins),
+            *(() if desired.spec.server.console else ("--no-console",)),
         ],
         "env": [
             {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
@@ -214,6 +215,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--log-level": server.log_level,
         "--log-format": server.log_format,
         **{flag: int(seconds(text)) for flag, text in durations.items() if text},
+        "--slow-query-ms": server.slow_query_milliseconds,
         "--query-cache-entries": server.query_cache_entries,
         "--change-cache-keys": server.change_cache_keys,
         "--jwks-allow": ",".join(server.jwks_allow) or None,

@@ -35,6 +35,11 @@ class Terminal:
     def is_leader(self, member: str) -> bool:
         return bool(self.database.status().get("leader") == member)
 
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
+        """Start the plugin in the test cluster's namespace, with its standard output as a pipe."""
+        command = ["kubectl", "fauna", "-n", self.database.namespace, *arguments]
+        return subprocess.Popen(command, env=self._environment, stdout=subprocess.PIPE, text=True)
+
     def run(self, line: str) -> tuple[int, str]:
         """Run a command in the test cluster's namespace and return (exit code, output)."""
         command = line.replace("-n shop", f"-n {self.database.namespace}")

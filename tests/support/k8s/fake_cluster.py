@@ -334,7 +334,7 @@ class ClusterEnvironment(FaultyApiServer):
 
     def _member_status(self, member_id: int, directory: Directory) -> MemberResponse:
         identity = self.objects["Pod", f"{NAME}-{member_id}"]["spec"]["containers"][0]["args"]
-        flags = dict(arg.split("=", 1) for arg in identity[1:])
+        flags = dict(arg.partition("=")[::2] for arg in identity[1:])
         common = {
             "cluster_id": flags["--cluster-id"],
             "incarnation": int(flags["--incarnation"]),

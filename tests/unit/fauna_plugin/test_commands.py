@@ -492,6 +492,10 @@ def member_requests(plugin: Plugin) -> Iterator[list[Object]]:
             self.end_headers()
             self.wfile.write(content)
 
+        def do_GET(self) -> None:
+            self.send_response(200 if self.path.startswith("/ping") else 404)
+            self.end_headers()
+
         def log_message(self, *_: Any) -> None:
             pass
 
@@ -509,7 +513,7 @@ def member_requests(plugin: Plugin) -> Iterator[list[Object]]:
 def test_shell_sends_queries_with_root_secret(
     plugin: Plugin, member_requests: list[Object]
 ) -> None:
-    """With -c it runs one query and exits with 1 on error. Otherwise it runs each input line."""
+    """With -c it runs one query and exits with 1 on error. Otherwise it runs its input."""
     put_cluster(plugin, tls={"mode": "Disabled"})
     one = plugin.run("shell", "orders", "-c", "1")
     assert (0, '{\n  "n": 1\n}\n') == (one.exit_code, one.output)
@@ -520,6 +524,35 @@ def test_shell_sends_queries_with_root_secret(
 
     assert ["1", "wrong", "2", "3"] == [each["query"] for each in member_requests]
     assert {"Bearer s3cret"} == {each["secret"] for each in member_requests}
+
+
+def test_console_reports_that_it_is_turned_off_or_missing(
+    plugin: Plugin, member_requests: list[Object]
+) -> None:
+    put_cluster(plugin, tls={"mode": "Disabled"}, server={"console": False})
+    assert "set spec.server.console to true" in str(plugin.run("console", "orders").exception)
+    put_cluster(plugin, tls={"mode": "Disabled"})
+    assert "does not serve the console" in str(plugin.run("console", "orders").exception)
+
+
+def test_console_opens_its_address_and_reads_no_secret(
+    plugin: Plugin, member_requests: list[Object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(address: str) -> None:
+        opened.append(address)
+        raise KeyboardInterrupt
+
+    opened: list[str] = []
+    monkeypatch.setattr("webbrowser.open", interrupt)
+    monkeypatch.setattr("fauna_plugin.console._require_console", lambda *_: None)
+    put_cluster(plugin, tls={"mode": "Disabled"})
+
+    result = plugin.run("console", "orders")
+
+    assert 0 == result.exit_code
+    assert re.findall(r"http://127\.0\.0\.1:\d+/console/", result.output) == opened != []
+    assert "--namespace shop get secret orders-root -o" in result.output
+    assert not [call for call in plugin.kubectl_calls() if "secret" in call]
 
 
 def put_cluster(plugin: Plugin, ready: str = "AllMembersReady", **spec: Any) -> None:

@@ -13,6 +13,10 @@ from random import getrandbits  # trace IDs need not be unpredictable
 _TRACE = re.compile(r"[0-9a-fA-F]{2}-([0-9a-fA-F]{32})-[0-9a-fA-F]{16}-[0-9a-fA-F]{2}")
 
 
+def is_valid_traceparent(text: str) -> bool:
+    return _TRACE.fullmatch(text) is not None
+
+
 def response_traceparent(request_traceparent: str | None) -> bytes:
     """Return the `traceparent` header for the response, given that of the request or None."""
     found = None if request_traceparent is None else _TRACE.fullmatch(request_traceparent)

@@ -112,15 +112,22 @@ class Tokens:
 
     __slots__ = ("ends", "kinds", "newlines", "starts", "text", "values")
 
-    def __init__(self, text: str) -> None:
-        """Tokenize `text` in linear time. Raises `InvalidQuery` at the first invalid token."""
+    def __init__(self, text: str, *, partial: bool = False) -> None:
+        """Tokenize `text` in linear time. Raises `InvalidQuery` at the first invalid token.
+
+        With `partial`, the list stops before that token instead, and has no `end`.
+        """
         self.text = text
         self.kinds: list[str] = []
         self.starts: list[int] = []
         self.ends: list[int] = []
         self.values: dict[int, str | int | float] = {}
         self.newlines: set[int] = set()
-        _Scanner(self).scan()
+        try:
+            _Scanner(self).scan()
+        except InvalidQuery:
+            if not partial:
+                raise
 
     def append(self, kind: str, start: int, end: int) -> None:
         self.kinds.append(kind)

@@ -56,10 +56,5 @@ def test_invalid_option_is_a_usage_error(arguments, message):
     assert message in result.output
 
 
-def test_only_a_port_forward_with_a_pinned_certificate_skips_the_host_name_check():
-    assert Connection("https://a", "k").tls_context().check_hostname
-    assert Connection("https://a", "k", is_forwarded=True).tls_context().check_hostname
-
-
 def test_representation_hides_the_secret():
     assert "hunter2" not in repr(Connection("http://a", "hunter2"))

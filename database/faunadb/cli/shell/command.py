@@ -1,0 +1,110 @@
+"""The `shell` command, whose options and behaviour the plugin shares."""
+
+import os
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import click
+
+from faunadb.cli.connection import Connection, connection_options
+
+INTERRUPTED = 130
+
+
+@dataclass(frozen=True)
+class ShellOptions:
+    """The values of `shell_options`. Without a query, the shell reads standard input."""
+
+    query: str | None = None
+    command: str | None = None
+    output_format: str | None = None
+    all_pages: bool = False
+    timeout_s: int = 120
+    no_history: bool = False
+
+    def __post_init__(self) -> None:
+        if self.query is not None and self.command is not None:
+            raise click.UsageError("pass the query either as an argument or with --command")
+
+
+_OPTIONS = (
+    click.argument("query", required=False),
+    click.option("-c", "--command", metavar="QUERY", help="The same as the argument QUERY."),
+    click.option(
+        "--format",
+        "output_format",
+        type=click.Choice(["fql", "json"]),
+        help="Format of results. Default: fql on a terminal, and otherwise json.",
+    ),
+    click.option(
+        "--all-pages", is_flag=True, help="Print every page of a set, not only the first."
+    ),
+    click.option(
+        "--timeout",
+        "timeout_s",
+        type=click.IntRange(1, 600),
+        default=ShellOptions.timeout_s,
+        show_default=True,
+        metavar="SECONDS",
+        help="Longest time that a query may take.",
+    ),
+    click.option("--no-history", is_flag=True, help="Do not read or write the history file."),
+)
+
+
+def shell_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the argument QUERY and the options that make up `ShellOptions`."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def run_shell(connection: Connection, options: ShellOptions) -> int:
+    """Run the query, the queries on standard input, or the prompt. Return the exit code."""
+    from faunadb.cli.shell.session import Session  # noqa: PLC0415 - see the package's note
+
+    output_format = options.output_format or ("fql" if sys.stdout.isatty() else "json")
+    query = options.command if options.query is None else options.query
+    with Session(
+        connection, output_format, options.timeout_s, all_pages=options.all_pages
+    ) as session:
+        try:
+            if query is not None:
+                return 0 if session.query(query) else 1
+            if not sys.stdin.isatty():
+                return 0 if session.run_script(_read_input()) else 1
+            if not session.check_connection():
+                return 1
+        except KeyboardInterrupt:
+            return INTERRUPTED
+        from faunadb.cli.shell.prompt import run_prompt  # noqa: PLC0415 - slow, and rarely needed
+
+        run_prompt(session, None if options.no_history else _history_path())
+        return 0
+
+
+def _read_input() -> str:
+    try:
+        return sys.stdin.buffer.read().decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise click.ClickException(f"the input is not UTF-8 text (at byte {error.start})") from None
+
+
+def _history_path() -> Path:
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")  # noqa: PTH111 - does not raise without a home
+    return Path(state) / "faunadb" / "shell_history"
+
+
+@click.command()
+@connection_options
+@shell_options
+def shell(connection: Connection, **options: Any) -> None:
+    """Run FQL queries.
+
+    Runs QUERY, or else the queries on standard input. On a terminal, opens an interactive shell.
+    Exits with 1 at the first query that fails, unless the shell is interactive.
+    """
+    sys.exit(run_shell(connection, ShellOptions(**options)))

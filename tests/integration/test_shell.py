@@ -1,0 +1,178 @@
+"""`faunadb shell` against a real member: one query, scripts, completion and the prompt."""
+
+import json
+import os
+import pty
+import select
+import subprocess
+import time
+
+import pytest
+from click.testing import CliRunner
+from prompt_toolkit.application import create_app_session
+from prompt_toolkit.document import Document
+from prompt_toolkit.input import create_pipe_input
+from prompt_toolkit.output import DummyOutput
+
+from faunadb.cli.connection import Connection
+from faunadb.cli.shell.command import shell
+from faunadb.cli.shell.completion import FqlCompleter
+from faunadb.cli.shell.prompt import run_prompt
+from faunadb.cli.shell.session import Session
+from support.process.cluster import DIE_WITH_PARENT, PROGRAM, SECRET, TIMEOUT_S, cluster
+
+pytestmark = pytest.mark.process
+SCHEMA = """
+Database.create({name: "child"})
+Collection.create({name: "Note"})
+Collection.create({
+  name: "Book",
+  fields: {title: {signature: "String"}},
+  indexes: {byTitle: {terms: [{field: ".title"}]}}
+})
+Function.create({name: "borrow", body: "x => x"})
+"""
+
+
+@pytest.fixture(scope="module")
+def endpoint():
+    with cluster(1) as members:
+        url = members[1].address.endpoint
+        assert run(url, stdin=SCHEMA).exit_code == 0
+        yield url
+
+
+def run(endpoint, *arguments, stdin=""):
+    arguments = ["--endpoint", endpoint, "--secret", SECRET, *arguments]
+    return CliRunner().invoke(shell, arguments, input=stdin, catch_exceptions=False)
+
+
+def test_piped_query_of_several_lines_creates_one_document(endpoint):
+    script = 'Book.create({\n  title: "a"\n}).title\nlet books = Book.all()\nbooks\n  .count()\n'
+    result = run(endpoint, stdin=script)
+    assert (0, '"a"\n1\n') == (result.exit_code, result.output)
+
+
+def test_script_stops_at_the_first_error(endpoint):
+    result = run(endpoint, stdin='log("one"); 1\nabort({a: 2})\n3\n')
+    assert (1, "1\n") == (result.exit_code, result.stdout)
+    for expected in ("one", "error: Query aborted.", 'abort value: {"a": 2}', "Stopped at line 2"):
+        assert expected in result.stderr
+
+
+def test_script_with_a_syntax_error_runs_nothing(endpoint):
+    result = run(endpoint, stdin="1\n2 )\n")
+    assert (1, "", True) == (result.exit_code, result.stdout, "*query*:2:3" in result.stderr)
+
+
+@pytest.mark.parametrize("output_format", ["fql", "json"])
+def test_pages_and_escaping(endpoint, output_format):
+    options = ("--format", output_format)
+    numbers = "Set.sequence(0, 3).pageSize(1)"
+    assert run(endpoint, *options, "--all-pages", numbers).stdout.count("data") == 3
+    result = run(endpoint, *options, stdin=f"{numbers}\n\\next\n\\next\n\\next")
+    assert (3, True) == (result.stdout.count("data"), "no further page" in result.stderr)
+    hostile = r'"\u{1b}]0;x\u{7}\u{9b}"'
+    assert json.loads(run(endpoint, *options, hostile).stdout) == "\x1b]0;x\x07\x9b"
+    output = run(endpoint, *options, f"log({hostile}); abort({hostile})").output
+    assert output.replace("\n", "").isprintable()
+
+
+def test_use_switches_the_database(endpoint):
+    count = "Collection.all().count()"
+    result = run(endpoint, stdin=f"\\use child\n{count}\n\\use ..\n{count}\n\\use missing")
+    assert (1, "0\n2\n") == (result.exit_code, result.stdout)
+    assert "cannot use the database missing" in result.stderr
+
+
+def test_connection_errors_are_explained(endpoint):
+    assert "the secret was rejected" in run(endpoint, "--secret", "wrong", "1").stderr
+    result = run("http://127.0.0.1:1", "1")
+    assert (1, True) == (result.exit_code, "Check that the server is running" in result.stderr)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("Bo", ["Book", "Boolean"]),
+        ("bo", ["borrow"]),
+        ("Book.byT", ["byTitle"]),
+        ('Book.byTitle("a")\n  .firstW', ["firstWhere"]),
+        ("Book.all().where(.t", ["title", "ts", "ttl"]),
+        ("Book.all().first()?.title.toS", ["toString"]),
+        ('let book = Book.byId("1")!\nbook.t', ["title", "ts", "ttl"]),
+        ("Note.all().map(note => note.ti", []),
+        ("Math.fl", ["floor"]),
+        ("unknown.tit", ["title"]),
+        ('"Bo', []),
+        ("1 // Bo", []),
+        ("\\u", ["\\use"]),
+    ],
+)
+def test_completion(endpoint, text, expected):
+    with Session(Connection(endpoint, SECRET), "fql", 60) as session:
+        found = FqlCompleter(session.environment).get_completions(Document(text), None)
+        assert expected == [completion.text for completion in found]
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ("[1,\r2].length\r", "2\n"),
+        ("let a = 1\ra + 1\r", "2\n"),
+        ("[1, 2]\r  .length\r3\r", "2\n3\n"),  # pasted, without bracketed paste
+        ("\x1b[200~1\n[1, 2]\n  .length\n\x1b[201~\r", "2\n"),
+        ("1\x1b\r2\r", "2\n"),
+        ("f(\r\x03\r2\r", "2\n"),
+        ("abort(1)\r2\rexit\r3\r", "2\n"),
+    ],
+)
+def test_keys_at_the_prompt(endpoint, keys, expected, capsys):
+    with (
+        Session(Connection(endpoint, SECRET), "fql", 60) as session,
+        create_pipe_input() as pipe,
+        create_app_session(pipe, DummyOutput()),
+    ):
+        pipe.send_text(keys + "\x04")
+        run_prompt(session, None)
+    assert expected == capsys.readouterr().out
+
+
+def test_terminal_session_has_colors_completion_and_history(endpoint, tmp_path):
+    environment = {
+        **os.environ, "FAUNA_ENDPOINT": endpoint, "FAUNA_SECRET": SECRET, "TERM": "xterm",
+        "XDG_STATE_HOME": str(tmp_path), "NO_COLOR": "", "PROMPT_TOOLKIT_NO_CPR": "1",
+    }  # fmt: skip
+    terminal, child = pty.openpty()
+    process = subprocess.Popen(
+        [*DIE_WITH_PARENT, *PROGRAM, "shell"],
+        stdin=child,
+        stdout=child,
+        stderr=child,
+        env=environment,
+    )
+
+    def exchange(keys, *expected):
+        """Type `keys`, and wait for the pieces of `expected` in order."""
+        os.write(terminal, keys)
+        seen, deadline_s = b"", time.monotonic() + TIMEOUT_S
+        for piece in expected:
+            while piece not in seen:
+                assert select.select([terminal], [], [], max(0, deadline_s - time.monotonic()))[
+                    0
+                ], seen
+                seen += os.read(terminal, 65536)
+            seen = seen.partition(piece)[2]
+
+    try:
+        exchange(b"", b"fql>")
+        exchange(b"Math.fl\t", b"oor")
+        exchange(b"(41.5) + 1\r", b"\x1b[33m42", b"fql>")
+        exchange(b"\x04")
+        assert process.wait(TIMEOUT_S) == 0
+    finally:
+        process.kill()
+        process.wait()
+        os.close(terminal)
+        os.close(child)
+    assert "+Math.floor(41.5) + 1\n" in (tmp_path / "faunadb/shell_history").read_text()
