@@ -45,6 +45,7 @@ markdown_extensions:
 nav:
   - Home: README.md
   - Tutorials:
+      - tutorials/demo.md
       - tutorials/kubernetes.md
       - tutorials/single-node.md
       - tutorials/local-cluster.md
@@ -74,6 +75,7 @@ nav:
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
       - Build applications:
+          - how-to/migrate-from-fauna.md
           - how-to/declare-database.md
           - how-to/connect.md
           - how-to/shell.md

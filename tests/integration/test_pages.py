@@ -202,6 +202,21 @@ def test_streams_guide(tmp_path: Path) -> None:
     assert '{"type":"status"' in output
 
 
+def test_migration_guide(tmp_path: Path) -> None:
+    """An imported customer logs in through the official driver and reads her order."""
+    output = run_page("how-to/migrate-from-fauna.md", tmp_path)
+
+    assert "Order 7: Teapot, placed on 2025-01-05" in output
+
+
+@pytest.mark.extended
+def test_demo_tutorial(tmp_path: Path) -> None:
+    output = run_page("tutorials/demo.md", tmp_path)
+
+    assert '"total":15.9' in output
+    assert '"data":61' in output
+
+
 def test_export_guide(tmp_path: Path) -> None:
     output = run_page("how-to/export.md", tmp_path)
 
