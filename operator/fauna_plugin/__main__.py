@@ -14,6 +14,7 @@ import click
 
 from fauna_plugin import lifecycle, manifests, output
 from fauna_plugin.console import console
+from fauna_plugin.exporting import export
 from fauna_plugin.importing import import_
 from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
 from fauna_plugin.listing import backups
@@ -330,7 +331,16 @@ def logs(
     sys.exit(kubectl.follow("logs", *selection, *flags))
 
 
-for _command in (backups, console, shell, import_, report, rotate_root_secret, *lifecycle.COMMANDS):
+for _command in (
+    backups,
+    console,
+    shell,
+    export,
+    import_,
+    report,
+    rotate_root_secret,
+    *lifecycle.COMMANDS,
+):
     _kubectl_options(_command)
     commands.add_command(_command)
 

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,7 @@ def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_pat
         first = members.leader()
         assert first.query('Collection.create({ name: "Note" }).name').data
         assert 200 == first.query(FILL, timeout_s=60).status
-        killed, retries = [], []
+        killed = []
 
         def on_progress(_: str, documents: int, __: bool) -> None:
             if documents and not killed:
@@ -37,9 +38,8 @@ def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_pat
                 first.kill()
                 killed.append(documents)
 
-        connection = Connection(first.address.endpoint, SECRET)
-        with connection.client() as http:
-            source = ExportSource(connection, http, retries.append)
+        with closing(ExportSource(Connection(first.address.endpoint, SECRET), 120)) as source:
+            source.discover_members()
             write_export(
                 source, FolderObjectStore(tmp_path), compress=False, on_progress=on_progress
             )
@@ -47,7 +47,6 @@ def test_export_continues_after_its_member_which_is_the_leader_is_killed(tmp_pat
     lines = (tmp_path / "collections/Note/Note_00_000000.jsonl").read_text().splitlines()
     assert list(range(DOCUMENTS)) == [int(json.loads(line)["id"]) for line in lines]
     assert killed[0] < DOCUMENTS
-    assert retries
 
 
 @pytest.mark.extended
@@ -76,5 +75,5 @@ def test_unreachable_server_is_reported_and_leaves_no_file(tmp_path: Path) -> No
     failed = run_program("export", str(tmp_path / "out"), "--endpoint", endpoint, check=False)
 
     assert 1 == failed.returncode
-    assert failed.stderr.startswith(f"Error: cannot export: no response from {endpoint}")
+    assert failed.stderr.startswith(f"Error: no response from {endpoint}")
     assert [] == list(tmp_path.iterdir())

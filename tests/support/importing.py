@@ -44,7 +44,9 @@ def write_export(folder: Path, collections: Mapping[str, Iterable[Any]], schema:
 
 
 @dataclass(frozen=True)
-class _InProcess(Connection):
+class InProcess(Connection):
+    """A connection whose requests are answered by the function `handle`."""
+
     handle: Any = None
 
     def client(self, timeout_s: float = 0) -> httpx.Client:
@@ -79,7 +81,7 @@ class ImportHarness:
         @click.command()
         @import_options
         def command(**options: Any) -> None:
-            run(_InProcess("http://member", "secret", handle=self._handle), options)
+            run(InProcess("http://member", "secret", handle=self._handle), options)
 
         arguments = str(source), "--rejects", str(self.rejects_path), *arguments
         result = CliRunner().invoke(command, arguments, catch_exceptions=False)

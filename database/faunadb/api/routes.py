@@ -242,7 +242,7 @@ class Routes:
         query = Query(
             b"",
             caller=caller,
-            timeout_ms=self._timeout_ms_max,
+            timeout_ms=min(TIMEOUT_MS_DEFAULT, self._timeout_ms_max),
             source=request.source,
             export=export,
         )

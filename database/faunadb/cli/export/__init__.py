@@ -2,5 +2,5 @@
 
 command.py   the options and the output
 writer.py    the layout of the files, and their transfer to a folder or an object store
-source.py    the requests to the cluster, with retries and failover
+source.py    the requests to the cluster
 """

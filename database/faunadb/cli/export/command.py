@@ -7,6 +7,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import click
 
 from faunadb.cli.connection import Connection, connection_options
 
+RETRY_S_MAX = 120.0  # for each request
 LIVE_INTERVAL_S, LOG_INTERVAL_S = 0.1, 5.0
 _OPTIONS = (
     click.argument("destination"),
@@ -23,6 +25,11 @@ _OPTIONS = (
         type=click.Path(exists=True, file_okay=False, path_type=Path),
         help="Directory with the object store's credential files, as for `faunadb backup`. Without "
         "it, the credentials of the environment are used.",
+    ),
+    click.option(
+        "--store-ca-file",
+        type=click.Path(exists=True, dir_okay=False, path_type=Path),
+        help="PEM file with additional CA certificates for the object store's endpoint.",
     ),
 )
 
@@ -48,11 +55,16 @@ def export(**options: Any) -> None:
 
 
 def run_export(
-    connection: Connection, destination: str, *, compress: bool, credentials_dir: Path | None
+    connection: Connection,
+    destination: str,
+    *,
+    compress: bool,
+    credentials_dir: Path | None,
+    store_ca_file: Path | None,
 ) -> None:
     """Export a database and print a summary. Raises `click.ClickException`."""
     from faunadb.backup import object_store  # noqa: PLC0415 - see the module's note
-    from faunadb.cli.export.source import ExportFailed, ExportSource  # noqa: PLC0415
+    from faunadb.cli.export.source import ExportSource  # noqa: PLC0415
     from faunadb.cli.export.writer import write_export  # noqa: PLC0415
 
     if not destination:
@@ -61,14 +73,15 @@ def run_export(
     progress = _Progress()
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)  # removes the files
     try:
-        store = object_store.open_store(url, credentials_dir)
-        with connection.client() as http:
-            source = ExportSource(connection, http, progress.retry)
+        store = object_store.open_store(url, credentials_dir, store_ca_file)
+        with closing(ExportSource(connection, RETRY_S_MAX)) as source:
+            if not connection.is_forwarded:
+                source.discover_members()
             manifest = write_export(source, store, compress=compress, on_progress=progress.update)
     except object_store.InvalidStoreConfig as error:
         raise click.UsageError(f"DESTINATION {error}") from None
-    except (ExportFailed, OSError) as error:
-        raise click.ClickException(f"cannot export: {error}") from None
+    except OSError as error:
+        raise click.ClickException(f"cannot write the export: {error}") from None
     finally:
         signal.signal(signal.SIGTERM, previous)
         progress.clear()
@@ -96,10 +109,6 @@ class _Progress:
             self.clear()
             line = f"{documents:>13,}  {collection}" + ("" if is_finished else " ...")
             click.echo(line, nl=is_finished or not self._is_live, err=True)
-
-    def retry(self, reason: str) -> None:
-        self.clear()
-        click.echo(f"Retrying: {reason}", err=True)
 
     def clear(self) -> None:
         if self._is_live:

@@ -14,14 +14,16 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
+import click
 import msgspec
 
 from faunadb.backup.object_store import ObjectStore, StoreFailed
-from faunadb.cli.export.source import ExportFailed, ExportSource
+from faunadb.cli.cluster_client import RequestFailed
+from faunadb.cli.export.source import ExportSource
 from faunadb.model.times import format_nanos
-from faunadb.node.query.export_request import ExportedCollection, ExportSnapshot
+from faunadb.node.query.export_request import INCOMPLETE_FILE, ExportedCollection, ExportSnapshot
 
-INCOMPLETE, MANIFEST = "INCOMPLETE", "manifest.json"
+MANIFEST = "manifest.json"
 FILE_BYTES = 32 * 1024 * 1024  # before compression; a file is buffered in memory
 GZIP_LEVEL = 3
 NAME_CHARACTERS_MAX = 100  # a file name contains the name and a suffix, and is limited to 255
@@ -30,14 +32,22 @@ _UNSAFE_CHARACTER = re.compile(r"[^A-Za-z0-9_-]")
 _SAFE_SCHEMA_PATH = re.compile(r"([\w-]{1,100}/){0,8}[\w-][\w.-]{0,100}\.fsl", re.ASCII)
 
 
+class ExportFailed(click.ClickException):
+    """The export cannot be completed. The message includes what to do. The exit status is 1."""
+
+
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of `manifest.json`. `object_keys` lists all other files."""
+    """The content of `manifest.json`. `object_keys` lists all other files.
+
+    `collection_folders` maps each folder that is not named like its collection to that name.
+    """
 
     snapshot_ts: str
     document_format: str = "tagged"
     datafile_format: str = "jsonl"
     datafile_compression: bool
     document_counts: dict[str, int]
+    collection_folders: dict[str, str]
     object_count: int
     object_keys: list[str]
 
@@ -49,7 +59,7 @@ def write_export(
     compress: bool,
     on_progress: Callable[[str, int, bool], None],
 ) -> Manifest:
-    """Export a database to an empty store. Raises `ExportFailed` and `StoreFailed`.
+    """Export a database to an empty store. Raises `click.ClickException` and `StoreFailed`.
 
     `on_progress` receives a collection's name, its documents so far, and whether it is finished.
     """
@@ -58,7 +68,7 @@ def write_export(
             f"the destination is not empty (it contains {found.key}); choose a new folder or prefix"
         )
     start = source.start()
-    store.put_new(INCOMPLETE, _INCOMPLETE_TEXT)  # fails if another export has begun
+    store.put_new(INCOMPLETE_FILE, _INCOMPLETE_TEXT)  # fails if another export has begun
     keys: list[str] = []
 
     def put(key: str, data: bytes | bytearray) -> None:
@@ -85,16 +95,21 @@ def write_export(
             snapshot_ts=format_nanos(start.snapshot.ts * 1000),
             datafile_compression=compress,
             document_counts=counts,
+            collection_folders={
+                folder: each.name
+                for each, folder in zip(start.collections, folders, strict=True)
+                if folder != each.name
+            },
             object_count=len(keys),
             object_keys=sorted(keys),
         )
         put(MANIFEST, msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
     except BaseException:
         with suppress(StoreFailed):
-            for key in (*reversed(keys), INCOMPLETE):
+            for key in (*reversed(keys), INCOMPLETE_FILE):
                 store.delete(key)
         raise
-    store.delete(INCOMPLETE)
+    store.delete(INCOMPLETE_FILE)
     return manifest
 
 
@@ -110,9 +125,11 @@ def _counted_pages(
             counts[collection.name] += page.count(b"\n")
             on_progress(collection.name, counts[collection.name], False)  # noqa: FBT003
             yield page
-    except ExportFailed as error:
+    except RequestFailed as error:
         done = counts[collection.name]
-        raise ExportFailed(f"{collection.name}, after {done:,} documents: {error}") from None
+        raise ExportFailed(
+            f"cannot export {collection.name} after {done:,} documents: {error}"
+        ) from None
 
 
 def _files(pages: Iterable[bytes]) -> Iterator[bytearray]:
@@ -128,7 +145,7 @@ def _files(pages: Iterable[bytes]) -> Iterator[bytearray]:
 
 
 def folder_names(collections: Iterable[ExportedCollection]) -> list[str]:
-    """Return a portable folder name for each collection. Each document has the real name.
+    """Return a portable folder name for each collection. The manifest has the real name.
 
     >>> folder_names(ExportedCollection(*each) for each in [(1, "a-b"), (2, ".."), (3, "A-B")])
     ['a-b', '__.2', 'A-B.3']

@@ -14,6 +14,7 @@ from threading import Lock
 
 import click
 
+from faunadb.cli.cluster_client import RequestRefused
 from faunadb.cli.connection import Connection
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
@@ -21,7 +22,7 @@ from faunadb.cli.importer.files import list_files
 from faunadb.cli.importer.report import Progress, Report
 from faunadb.cli.importer.source import DataFile, Source, read_export, read_plain, read_schema
 from faunadb.cli.importer.splitting import Line, split_records
-from faunadb.cli.importer.target import RequestRefused, Target
+from faunadb.cli.importer.target import Target
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     RECORDS_MAX,

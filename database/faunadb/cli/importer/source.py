@@ -1,8 +1,8 @@
 """Recognition of what a source contains: data files, schema files and manifests.
 
 An export has its data in `**/collections/<Name>/`. Without such folders, every JSON file of
-exported documents is taken, as a script with a driver writes them. Manifests are optional, and are
-used only to find out whether something is missing.
+exported documents is taken, as a script with a driver writes them. Manifests are optional. They
+reveal what is missing, and the names of collections whose folders had to be renamed.
 """
 
 import hashlib
@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, Literal
 
@@ -21,6 +21,7 @@ from faunadb.cli.importer.files import DAMAGE, SourceFile
 from faunadb.cli.importer.splitting import guess_columns, split_records
 from faunadb.fql.importing.messages import CREDENTIALS, Origin
 from faunadb.fql.importing.records import exported_collection
+from faunadb.node.query.export_request import INCOMPLETE_FILE
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
 SNIFFED_RECORDS_MAX = 100
@@ -55,6 +56,11 @@ class Source:
 
 def read_export(files: Sequence[SourceFile]) -> Source:
     """Classify the files of an export. Raises `ImportFailed` if it is not one."""
+    if marker := next((file for file in files if file.base_name == INCOMPLETE_FILE), None):
+        raise ImportFailed(
+            f"the export is still being written or was interrupted, because {marker.name} exists; "
+            "wait for it, or export again to a new destination"
+        )
     source = Source(schema=read_schema(files))
     candidates = [file for file in files if file.suffix in _JSON_SUFFIXES | _CSV_SUFFIXES]
     has_folders = any(_folder_collection(file) for file in candidates)
@@ -72,6 +78,7 @@ def read_export(files: Sequence[SourceFile]) -> Source:
     if not (source.data or source.schema or manifests):
         hint = "To load plain CSV or JSON Lines files, name their collection with --collection."
         raise ImportFailed(f"the source has no exported documents and no .fsl files. {hint}")
+    source.data = _with_real_names(source.data, manifests)
     source.data.sort(key=lambda data: data.collection == CREDENTIALS)
     source.collections |= {data.collection for data in source.data}
     _check_manifests(source, manifests)
@@ -164,6 +171,15 @@ def _manifest(file: SourceFile) -> dict[str, Any] | None:
         found = msgspec.json.decode(_read_small(file), type=dict[str, Any])
         return None if "coll" in found or "data" in found else found
     return None
+
+
+def _with_real_names(files: list[DataFile], manifests: list[dict[str, Any]]) -> list[DataFile]:
+    """Replace the folder names that `faunadb export` chose for names that are unsafe as paths."""
+    names: dict[str, str] = {}
+    for manifest in manifests:
+        if isinstance(folders := manifest.get("collection_folders"), dict):
+            names |= {folder: name for folder, name in folders.items() if type(name) is str}
+    return [replace(data, collection=names.get(data.collection, data.collection)) for data in files]
 
 
 def _check_manifests(source: Source, manifests: list[dict[str, Any]]) -> None:

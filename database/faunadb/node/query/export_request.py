@@ -9,6 +9,7 @@ import msgspec
 
 from faunadb.model.values import LONG_MAX
 
+INCOMPLETE_FILE = "INCOMPLETE"  # marks a destination until its export is complete
 LAST_ID = LONG_MAX
 _Natural = Annotated[int, msgspec.Meta(ge=0, le=LONG_MAX)]
 

@@ -1,28 +1,25 @@
 """Tests of `faunadb export` against the query engine and the store, without sockets."""
 
-import gzip
 import json
-from collections.abc import Callable
+import shutil
 from pathlib import Path
-from typing import Any
 
 import httpx
 import pytest
 
-from faunadb.backup.object_store import FolderObjectStore
-from faunadb.cli.connection import ENDPOINT_DEFAULT, Connection
-from faunadb.cli.export import source, writer
-from faunadb.cli.export.source import ExportFailed, ExportSource
+from faunadb.cli import cluster_client
+from faunadb.cli.export import writer
+from faunadb.cli.export.writer import ExportFailed
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
 from faunadb.node.query import export as export_pages
 from faunadb.store.mvcc_gc import RemovalPlanner
-from support.fql.engine_http import EngineHttp
+from support.exporting import EngineHttp, documents, export, read_files, without_manifest
 from support.fql.engine_store import EngineStore
+from support.importing import ImportHarness
 from support.store.harness import put_document
 
 MINUTE_US = 60_000_000
-Files = dict[str, Any]
 
 
 @pytest.fixture
@@ -41,50 +38,6 @@ def database(schema: str, *queries: str) -> EngineStore:
     for text in queries:
         store.data(f"{text}\nnull")
     return store
-
-
-def export(
-    server: EngineStore | EngineHttp,
-    folder: Path,
-    before: Callable[[int], httpx.Response | None] = lambda _: None,
-    *,
-    compress: bool = False,
-) -> Files:
-    """Export and return the parsed files. `before` gets the number of each request for a page."""
-    http = server if isinstance(server, EngineHttp) else EngineHttp(server)
-    pages = iter(range(10_000))
-
-    def handle(request: httpx.Request) -> httpx.Response:
-        is_page = request.url.path.endswith("page")
-        return (before(next(pages)) if is_page else None) or http.handle(request)
-
-    with httpx.Client(transport=httpx.MockTransport(handle)) as client:
-        writer.write_export(
-            ExportSource(Connection(ENDPOINT_DEFAULT, "secret"), client, lambda _: None),
-            FolderObjectStore(folder),
-            compress=compress,
-            on_progress=lambda *_: None,
-        )
-    return read_files(folder)
-
-
-def read_files(folder: Path) -> Files:
-    files: Files = {}
-    for path in sorted(path for path in folder.rglob("*") if path.is_file()):
-        name, raw = str(path.relative_to(folder)), path.read_bytes()
-        raw = gzip.decompress(raw) if name.endswith(".gz") else raw
-        lines = name.startswith("collections/")
-        files[name] = [json.loads(line) for line in raw.splitlines()] if lines else raw.decode()
-    return files
-
-
-def documents(files: Files, folder: str) -> list[Any]:
-    prefix = f"collections/{folder}/"
-    return [line for name, lines in files.items() if name.startswith(prefix) for line in lines]
-
-
-def without_manifest(files: Files) -> Files:
-    return {name: content for name, content in files.items() if name != "manifest.json"}
 
 
 def test_layout_and_every_type_of_value(tmp_path: Path) -> None:
@@ -210,7 +163,7 @@ def test_export_that_outlasts_the_history_fails_and_leaves_nothing(
     if history_days:
         assert 5 == len(documents(export(store, tmp_path, wait), "A"))
     else:
-        with pytest.raises(ExportFailed, match=r"A, after 2 documents: .* Set `history_days`"):
+        with pytest.raises(ExportFailed, match=r"A after 2 documents: .* Set `history_days`"):
             export(store, tmp_path, wait)
         assert [] == list(tmp_path.iterdir())
 
@@ -264,7 +217,7 @@ def test_only_an_admin_may_export(tmp_path: Path, who: str) -> None:
         snapshot = client.post("/export/1/start").json()["snapshot"]
     page = {"snapshot": snapshot, "collection": SystemCollection.CREDENTIAL}
 
-    with pytest.raises(ExportFailed, match="requires an admin secret"):
+    with pytest.raises(cluster_client.RequestRefused, match="requires an admin secret"):
         export(EngineHttp(store, who), tmp_path)
     with EngineHttp(store, who).client() as client:
         assert 403 == client.post("/export/1/page", json=page).status_code
@@ -321,7 +274,7 @@ def test_unsafe_names_stay_inside_the_destination(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("small_pages")
 def test_temporary_failures_are_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(source, "PAUSE_S_MIN", 0)
+    monkeypatch.setattr(cluster_client, "BACKOFF_S", 0)
     store = database("collection A {}", "Array.sequence(0, 5).forEach(_ => A.create({}))")
 
     def fail(number: int) -> httpx.Response | None:
@@ -332,9 +285,8 @@ def test_temporary_failures_are_retried(tmp_path: Path, monkeypatch: pytest.Monk
     assert documents(export(store, tmp_path / "a"), "A") == documents(
         export(store, tmp_path / "b", fail), "A"
     )
-    monkeypatch.setattr(source, "RETRY_S_MAX", 0)
-    with pytest.raises(ExportFailed, match="gave up"):
-        export(store, tmp_path / "c", fail)
+    with pytest.raises(ExportFailed, match=r"no response from .* Run the same command again"):
+        export(store, tmp_path / "c", fail, retry_s=0)
 
 
 def test_destination_must_be_empty_and_is_marked_until_it_is_complete(tmp_path: Path) -> None:
@@ -346,3 +298,13 @@ def test_destination_must_be_empty_and_is_marked_until_it_is_complete(tmp_path: 
     with pytest.raises(ExportFailed, match="not empty"):
         export(store, tmp_path)
     assert files == read_files(tmp_path)
+
+
+def test_export_that_was_killed_is_not_imported(tmp_path: Path) -> None:
+    def copy_unfinished(number: int) -> None:
+        if number == 0:
+            shutil.copytree(tmp_path / "running", tmp_path / "killed")
+
+    export(database("collection A {}", "A.create({})"), tmp_path / "running", copy_unfinished)
+
+    assert "was interrupted" in ImportHarness(tmp_path).run(tmp_path / "killed", status=1).output

@@ -1,0 +1,137 @@
+"""Requests to a cluster that are repeated through failovers, for `import` and `export`.
+
+Note: every request must be safe to repeat.
+"""
+
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+from typing import TypeVar
+
+import click
+import httpx
+import msgspec
+
+from faunadb.cli.connection import Connection
+
+RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
+BACKOFF_S, BACKOFF_MAX_S = 0.05, 2.0
+_RETRIED = frozenset({409, 429, 440, 502, 503, 504})
+_Result = TypeVar("_Result")
+
+
+class RequestFailed(click.ClickException):
+    """A request did not succeed. The message includes what to do. The exit status is 1."""
+
+
+class RequestRefused(RequestFailed):
+    """The server refused a request for good. `code` is the error code of the protocol."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class ClusterClient:
+    """One database of a cluster. Its methods may be called from several threads.
+
+    `reconnect` returns a new connection after the current one has failed, or raises
+    `click.ClickException`. Without it, the other members are tried, if the secret may list them. A
+    request fails after `patience_s` of retries, with `advice` at the end of the message.
+    """
+
+    advice = "Run the same command again."
+
+    def __init__(
+        self,
+        connection: Connection,
+        patience_s: float,
+        reconnect: Callable[[], Connection] | None = None,
+    ) -> None:
+        self._connection, self._patience_s = connection, patience_s
+        self._reconnect = reconnect or self._next_member
+        self._endpoints = [connection.endpoint]
+        self._http = connection.client(RESPONSE_TIMEOUT_S)
+        self._lock, self._stopped = threading.Lock(), threading.Event()
+        self._has_responded = False
+
+    def stop(self) -> None:
+        """End all retries."""
+        self._stopped.set()
+
+    def close(self) -> None:
+        self._http.close()
+
+    def discover_members(self) -> None:
+        """Learn the endpoints of the other members. Nothing depends on this succeeding."""
+        headers = {"authorization": f"Bearer {self._connection.secret}"}
+        with suppress(httpx.HTTPError, ValueError, LookupError, TypeError):
+            members = self._http.get("/cluster/1", headers=headers).json()["members"]
+            scheme = self._connection.endpoint.partition(":")[0]
+            found = [each["endpoint"] for each in members]
+            usable = [each for each in found if each.startswith(f"{scheme}:")]
+            if len(usable) > 1:  # A lone member in a container lists an address of this machine.
+                self._endpoints = list(dict.fromkeys([*self._endpoints, *usable]))
+
+    def post_json(self, path: str, body: bytes, result: type[_Result]) -> _Result:
+        """Return the decoded response of `post`."""
+        try:
+            return msgspec.json.decode(self.post(path, body).content, type=result)
+        except msgspec.DecodeError as error:
+            raise RequestFailed(f"the response is not that of a database: {error}") from None
+
+    def post(self, path: str, body: bytes) -> httpx.Response:
+        """Return a successful response. Raises `RequestFailed`."""
+        give_up_s, backoff_s = None, BACKOFF_S
+        while True:
+            connection = self._connection
+            try:
+                response = self._http.post(
+                    connection.endpoint + path, content=body, headers={"x-typecheck": "false"}
+                )
+            except httpx.HTTPError as error:
+                reason = connection.describe_failure(error)
+                if not self._has_responded:
+                    raise RequestFailed(reason) from None
+                self._fail_over(connection)
+            else:
+                self._has_responded = True
+                if response.is_success:
+                    return response
+                reason = self._retry_reason(response)
+                if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE or (
+                    response.status_code == HTTPStatus.TOO_MANY_REQUESTS
+                    and backoff_s == BACKOFF_MAX_S
+                ):  # This member may be cut off from the others.
+                    self._fail_over(connection)
+            give_up_s = give_up_s or time.monotonic() + self._patience_s
+            if time.monotonic() >= give_up_s or self._stopped.wait(backoff_s):
+                raise RequestFailed(f"{reason} {self.advice}")
+            backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
+
+    def _retry_reason(self, response: httpx.Response) -> str:
+        """Return the message of an error that may pass. Raises `RequestRefused` for any other."""
+        try:
+            error = response.json()["error"]
+            code, message = str(error["code"]), str(error["message"])
+        except (ValueError, LookupError, TypeError):
+            code, message = "", f"the server responded with HTTP {response.status_code}."
+        if response.status_code in _RETRIED:
+            return message
+        if response.status_code == HTTPStatus.UNAUTHORIZED:
+            message = self._connection.describe_rejection()
+        elif response.status_code == HTTPStatus.NOT_FOUND:
+            message = "the server does not support this command; check --endpoint and its version"
+        raise RequestRefused(code, message)
+
+    def _fail_over(self, failed: Connection) -> None:
+        with self._lock, suppress(click.ClickException):
+            if self._connection is failed:
+                self._connection = self._reconnect()
+
+    def _next_member(self) -> Connection:
+        self._endpoints.append(self._endpoints.pop(0))
+        return replace(self._connection, endpoint=self._endpoints[0])
