@@ -22,6 +22,7 @@ from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
+from faunadb.fql.runtime.staged_view import query_view
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
@@ -82,7 +83,7 @@ def run(
     `OverBudget` if the budget runs out.
     """
     compiler = within_budget(program.compiler, budget)
-    rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
+    rt = Runtime(query_view(view), context, compiler, steps_left=budget.steps_max)
     rt.is_on_loop = budget.check_time is not None
     if program.read_only:
         rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"

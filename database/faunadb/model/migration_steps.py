@@ -261,17 +261,3 @@ def _decode_step(name: Any, items: Any) -> Step:
         elif field not in ("value", "spilled"):
             fields[field] = tuple(value)
     return step_class(**fields)
-
-
-def equal_except_defaults(one: Sequence[Step], other: Sequence[Step]) -> bool:
-    """Return True if two lists of steps differ at most in their default values."""
-    return [_without_defaults(step) for step in one] == [_without_defaults(step) for step in other]
-
-
-def _without_defaults(step: Step) -> Step:
-    match step:
-        case Add():
-            return msgspec.structs.replace(step, value=None)
-        case Split():
-            return msgspec.structs.replace(step, value=None, spilled=None)
-    return step

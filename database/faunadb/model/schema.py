@@ -37,6 +37,9 @@ ROOT = 0  # The number of the root database.
 USER_COLLECTION_MIN = 1024
 USER_COLLECTION_MAX = 32767
 INDEX_MIN = 32768
+# The documents of a staged schema in `SCHEMA_SOURCE` (see `fql/runtime/staged_view.py`): the ID of
+# the one with the files, and the bits that a definition's own ID takes in the ID of the others.
+STAGED_FILES_ID, STAGED_ID_BITS = 0, 32
 # The version of the rules by which a document's index entries are derived. An index keeps the rules
 # that it was built with, because a write must find the entries of the version that it replaces.
 # Under version 1, `mva` ignores nested arrays and the path `.data` is an ordinary field.
@@ -133,6 +136,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
     staged: "CollectionDefinition | None" = None
     document_ttls: bool = True  # If false, the type checker rejects writes to `ttl`.
+    declared_indexes: tuple[IndexDefinition, ...] = ()  # All indexes of a staged definition.
 
     @cached_property
     def maintained_indexes(self) -> tuple[IndexDefinition, ...]:
@@ -218,6 +222,7 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
     names: Mapping[str, CollectionDefinition | FunctionDefinition]
     roles: Mapping[str, Fields] = {}
     size_bytes: int = 0
+    is_staged: bool = False  # True if a staged schema exists next to this one.
 
     def privileges(self, role: str) -> Mapping[str, Sequence[Fields]]:
         """Return the `actions` objects of a role by resource name. An unknown role has none."""

@@ -9,7 +9,7 @@ The writer has no state of its own. The view therefore need not keep it, which a
 cycle that would keep the buffer alive until the next garbage collection.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
@@ -127,9 +127,9 @@ class CatalogWriter(Generic[ViewT]):
         """Return the changes so far that belong in the audit log."""
         return tuple(catalog_changes(self._buffer, self._written))
 
-    def next_definition_id(self, coll: int) -> int:
-        """Return the lowest ID that no current or former definition in `coll` has used."""
-        return free_definition_id(self._buffer, coll)
+    def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
+        """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
+        return free_definition_id(self._buffer, coll, taken)
 
     def next_index_id(self) -> int:
         """Return the lowest index ID that is unused and has no entries left in storage."""
@@ -177,11 +177,33 @@ class CatalogWriter(Generic[ViewT]):
             base, written = state.base, buffer.own.get(prefix)
             is_collection = keys.parse_document_prefix(prefix)[1] == SystemCollection.COLLECTION
             if is_collection and base and not base.deleted and written and not state.deleted:
-                staged.append((prefix, Entry(staged_version(base, written.raw), None)))
+                staged.append(
+                    (
+                        prefix,
+                        Entry(staged_version(base, mvcc.decode_fields(written.raw, None)), None),
+                    )
+                )
             buffer.discard_writes(state.own)
         self._written.clear()
         discard_staged(buffer)
         buffer.write(staged)
+
+    def stage_collection(
+        self, doc_id: int, data: Fields | None, steps: Sequence[Step]
+    ) -> CollectionDefinition:
+        """Replace the staged definition of an active collection, or remove it if `data` is None.
+
+        Return the active definition with the staged one attached.
+        """
+        buffer = self._buffer
+        if data is not None:
+            data = prepare_collection(buffer, self._compute, doc_id, data, steps, staging=True)
+        prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
+        base = buffer.visible(prefix)
+        assert base is not None, "the collection is in the active schema"
+        raw = staged_version(base, data)
+        buffer.write([(prefix, Entry(raw, None))])
+        return collection_definition(doc_id, mvcc.decode_fields(raw, None))
 
     def discard_staged(self) -> None:
         """Remove the staged definitions of all collections."""

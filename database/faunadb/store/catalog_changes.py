@@ -7,7 +7,7 @@ renamed role, and omit what the transaction has undone itself.
 from collections.abc import Iterator, Mapping
 
 from faunadb.model.audit import Change
-from faunadb.model.schema import SystemCollection
+from faunadb.model.schema import STAGED_ID_BITS, SystemCollection
 from faunadb.model.values import Fields
 from faunadb.store.buffer import Buffer
 from faunadb.store.document_writes import WrittenDocument
@@ -34,7 +34,11 @@ def catalog_changes(buffer: Buffer, written: Mapping[bytes, WrittenDocument]) ->
         base = state.base
         before = mvcc.decode_fields(base.raw, None) if base and base.live_at(buffer.ts) else {}
         after = {} if state.deleted else mvcc.decode_fields(entry.raw, None)
-        yield _change(AUDITED[coll], doc_id, before, after)
+        if coll != SystemCollection.SCHEMA_SOURCE or not doc_id >> STAGED_ID_BITS:
+            yield _change(AUDITED[coll], doc_id, before, after)
+        elif after:  # see `fql/runtime/staged_view.py`
+            verb = "write" if "definition" in after else "delete"
+            yield Change(f"staged_{AUDITED[doc_id >> STAGED_ID_BITS]}.{verb}", str(after["item"]))
 
 
 def _change(resource: str, doc_id: int, before: Fields, after: Fields) -> Change:

@@ -10,7 +10,7 @@ version, which conflicts with every transaction that read the old one (safety ru
 `docs/internals/safety.md`).
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Container, Iterator, Sequence
 from itertools import count, islice
 
 from faunadb.errors import QueryError
@@ -89,10 +89,10 @@ def prepare_collection(
         backing[shape.key] = new_backing(shape, number, status)
         if not is_small:
             save_build_position(buffer, number, 0)
-    if reusable.steps and not staging:
+    if steps and not staging:
         reusable.check_unique_constraints(shapes(data), backing)
     prepared: Fields = {**data, BACKING: list(backing.values())}
-    all_steps = with_steps(before, reusable.steps)
+    all_steps = with_steps(before, steps)
     if all_steps:
         prepared[STEPS] = all_steps
     floor = _new_floor(doc_id, before, prepared, buffer.ts)
@@ -103,8 +103,8 @@ def prepare_collection(
     return prepared
 
 
-def free_definition_id(buffer: Buffer, coll: int) -> int:
-    """Return the lowest ID that no current or former definition in `coll` has used."""
+def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) -> int:
+    """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
     if coll == SystemCollection.DATABASE:
         return allocate_database_number(buffer)
     if not bumps_schema(coll):
@@ -118,7 +118,7 @@ def free_definition_id(buffer: Buffer, coll: int) -> int:
                 "this database.",
             )
         own = keys.document_prefix(buffer.scope, coll, number)
-        if not buffer.is_never_written(own, keys.after(own)):
+        if number in taken or not buffer.is_never_written(own, keys.after(own)):
             continue
         documents = keys.collection_prefix(buffer.scope, number)
         if coll != SystemCollection.COLLECTION or buffer.is_never_written(

@@ -18,11 +18,11 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import (
     Step,
     decode_steps,
     encode_steps,
-    equal_except_defaults,
     source_path,
 )
 from faunadb.model.schema import ENTRY_RULES_VERSION, IndexStatus, IndexValue, Path
@@ -47,18 +47,16 @@ def staged_definition(data: Fields) -> Fields:
 
 
 class ReusableIndexes:
-    """The indexes of the definition `before` that the definition `after` can reuse.
-
-    `is_staged` is True if the migration matches the staged one. `steps` then holds the staged
-    steps, whose default values were used to build the staged indexes.
-    """
+    """The indexes of the definition `before` that the definition `after` can reuse."""
 
     def __init__(self, before: Fields, after: Fields, steps: Sequence[Step]) -> None:
         staged = staged_definition(before)
-        pending = _pending(staged)
-        self.is_staged = bool(staged) and equal_except_defaults(pending, steps)
-        self.steps = pending if self.is_staged else tuple(steps)
-        self._staged = _by_shape(backing_indexes(staged)) if self.is_staged else {}
+        # The staged indexes contain the backfill values. 1 and 1.0 differ only when encoded.
+        is_staged = encode_value(encode_steps(_pending(staged))) == encode_value(
+            encode_steps(steps)
+        )
+        self._steps = steps
+        self._staged = _by_shape(backing_indexes(staged)) if is_staged else {}
         self._before = _by_shape(backing_indexes(before))
         self._former_definition = before
         self._computed = _computed_fields(after)
@@ -70,7 +68,7 @@ class ReusableIndexes:
         """
         found, former = self._staged.get(shape.key), staged_definition(self._former_definition)
         if found is None:
-            key = self._former_key(shape) if self.steps else shape.key
+            key = self._former_key(shape) if self._steps else shape.key
             found, former = None if key is None else self._before.get(key), self._former_definition
         if found is None or (shape.values and found["collation"] != COLLATION_VERSION):
             return None
@@ -139,7 +137,7 @@ class ReusableIndexes:
         if first in ("id", "ts", "ttl", "coll"):
             return path
         head, parts = (path.parts[:1], path.parts[1:]) if first == "data" else ((), path.parts)
-        found = source_path(parts, self.steps) if parts else None
+        found = source_path(parts, self._steps) if parts else None
         return None if found is None else msgspec.structs.replace(path, parts=(*head, *found))
 
 

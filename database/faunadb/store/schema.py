@@ -27,6 +27,7 @@ from faunadb.model.field_paths import parse_path
 from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
     ENTRY_RULES_VERSION,
+    STAGED_FILES_ID,
     SYSTEM_INDEXED,
     CheckDefinition,
     CollectionDefinition,
@@ -176,8 +177,18 @@ class _SchemaLoad:
         definitions: list[CollectionDefinition | FunctionDefinition] = list(functions.values())
         for definition in definitions + list(collections.values()):
             names |= {name: definition for name in (definition.alias, definition.name) if name}
+        prefix = keys.document_prefix(self._scope, SystemCollection.SCHEMA_SOURCE, STAGED_FILES_ID)
+        files = mvcc.newest(reader, prefix, self._version)
+        is_staged = files is not None and not files.deleted
         return Schema(
-            self._scope, self._version, collections, functions, names, roles, self.size_bytes
+            self._scope,
+            self._version,
+            collections,
+            functions,
+            names,
+            roles,
+            self.size_bytes,
+            is_staged,
         )
 
     def _remaining(self, reader: Reader, coll: int) -> Iterator[tuple[int, Fields]]:
@@ -250,7 +261,7 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
     numbers = {item["id"] for item in active.values()}
     found = collection_definition(doc_id, data)
     own = tuple(index for index in found.indexes if index.id not in numbers)
-    return msgspec.structs.replace(found, indexes=own)
+    return msgspec.structs.replace(found, indexes=own, declared_indexes=found.indexes)
 
 
 def _migration_ts(value: Value) -> int:

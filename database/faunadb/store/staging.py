@@ -3,8 +3,8 @@
 A staged push runs like an ordinary push in a query of its own, and most of its writes are then
 discarded. Two things remain. Each existing collection stores its future definition next to the
 active one, so that the new indexes are built and maintained. Indexes that were small enough to be
-built immediately keep their entries. Committing the staged schema is an ordinary push that finds
-its indexes ready.
+built immediately keep their entries. A query that changes a collection meanwhile replaces its
+staged definition. A commit writes the definitions, which find their indexes ready.
 
 Note: staged migration steps have no timestamp. They get that of the committing transaction.
 """
@@ -19,11 +19,13 @@ from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.schema import FLOOR, STAGED, STEPS
 
 
-def staged_version(base: Version, written: bytes) -> bytes:
-    """Return the collection definition `base` with `written` attached as its staged definition."""
+def staged_version(base: Version, written: Fields | None) -> bytes:
+    """Return the collection definition `base` with `written`, if any, as its staged definition."""
     before = mvcc.decode_fields(base.raw, base.ts)
-    staged = mvcc.decode_fields(written, None)
-    staged.pop(FLOOR, None)
+    before.pop(STAGED, None)
+    if written is None:
+        return mvcc.encode_version(before, None)
+    staged = {name: value for name, value in written.items() if name != FLOOR}
     items = staged.get(STEPS)
     if isinstance(items, list):
         staged[STEPS] = [_without_time(item) for item in items]

@@ -325,12 +325,12 @@ class MemoryView:
     def staging(self) -> NoReturn:
         raise AssertionError("the fake store does not support staged schemas")
 
-    discard_staged = staging
+    discard_staged = stage_collection = staging
 
     def delete_definition(self, coll: int, doc_id: int) -> None:
         self.writes[coll, doc_id] = None
 
-    def next_definition_id(self, coll: int) -> int:
+    def next_definition_id(self, coll: int, taken: Any = ()) -> int:
         keys = (*self._database.versions, *self.writes)
         used = [number for kind, number in keys if kind == coll]
         return max(used, default=1023 if coll == 1 else 0) + 1

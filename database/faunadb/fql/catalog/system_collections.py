@@ -8,7 +8,7 @@ Note: one query cannot change both a collection's definition and its documents. 
 cannot be used by name until the next query.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 from zlib import crc32
@@ -60,6 +60,7 @@ from faunadb.fql.runtime.errors import (
     not_supported,
     query_error,
 )
+from faunadb.fql.runtime.staged_view import StagedView, active_view
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS, Doc, Runtime
 from faunadb.fql.runtime.storable import apply_patch, to_stored
 from faunadb.fql.runtime.view import Document
@@ -181,7 +182,7 @@ def _check_references_later(rt: Runtime, doc: Doc, action: str, subject: str) ->
 
     def check() -> None:
         document = rt.view.get(doc.coll, doc_id)
-        if document is not None and (failures := reference_failures(rt, document.data)):
+        if document is not None and (failures := reference_failures(rt, doc.coll, document.data)):
             raise constraint_error(action, subject, failures)
 
     doc_id = doc.id
@@ -213,10 +214,15 @@ def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
 
 
 def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
-    """Return the steps that migrate a collection's documents to its new definition."""
+    """Return the steps that migrate a collection's documents to its new definition.
+
+    The documents have the active definition, even if `old` is the staged one.
+    """
     if old.coll != SystemCollection.COLLECTION or rt.is_importing:
         return ()  # An import only creates collections, whose documents need no migration.
-    return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
+    active = active_view(rt.view).get(old.coll, old.id)
+    before = None if active is None else active.data
+    return plan_migration(rt, stored, before, has_documents=not rt.view.is_empty(old.id))
 
 
 def validate_definition(
@@ -395,6 +401,8 @@ def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
             rt.view.catalog.put_definition(key.coll, key.id, {**key.data, "database": new})
             record_write(rt)
     for referrer_coll, field in _REFERENCING_FIELDS.get(coll, ()):
+        if referrer_coll == SystemCollection.KEY and isinstance(rt.view, StagedView):
+            continue  # The commit of the staged schema updates the keys.
         for other in list(rt.view.scan(referrer_coll)):
             rt.charge(READ_STEPS)
             if _is_child_database_key(other):
@@ -405,6 +413,15 @@ def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
                 write(
                     rt, Doc(referrer_coll, other.id), {**other.data, field: after}, old=other.data
                 )
+
+
+def rename_roles_of_keys(rt: Runtime, names: Mapping[str, str]) -> None:
+    """Update the keys whose roles were renamed in a staged schema. `names` maps old to new."""
+    for key in list(rt.view.scan(SystemCollection.KEY)) if names else ():
+        rt.charge(READ_STEPS)
+        new = names.get(str(key.data["role"]))
+        if new is not None and not _is_child_database_key(key):
+            write(rt, Doc(key.coll, key.id), {**key.data, "role": new})
 
 
 def _renamed(value: Any, old: str, new: str) -> Any:

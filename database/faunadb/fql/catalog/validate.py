@@ -48,7 +48,7 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
     role = data.get("role")
     if role is not None:
         if rt.context.role != "admin":  # The checks below need the role's privileges.
-            failures += reference_failures(rt, data)
+            failures += reference_failures(rt, SystemCollection.FUNCTION, data)
         if role == "admin" and rt.context.role != "admin":
             verb = "create a function with admin permissions using the server role"
             if old is not None:
@@ -110,7 +110,7 @@ def _parse_function(text: str) -> None:
         raise InvalidQuery(problem)
 
 
-def reference_failures(rt: Runtime, data: Fields) -> list[ConstraintFailure]:
+def reference_failures(rt: Runtime, referrer: int, data: Fields) -> list[ConstraintFailure]:
     """Return a failure if the role or database that a function or key names does not exist.
 
     The role of a key for a child database is defined in that database, and is not checked.
@@ -119,6 +119,9 @@ def reference_failures(rt: Runtime, data: Fields) -> list[ConstraintFailure]:
     name = data.get(field)
     if name is None or (field == "role" and name in BUILT_IN_ROLES):
         return []
+    is_active_role = field == "role" and name in rt.schema.roles
+    if referrer == SystemCollection.KEY and rt.schema.is_staged and is_active_role:
+        return []  # A key takes effect at once, whatever the staged schema does to its role.
     coll = SystemCollection.ROLE if field == "role" else SystemCollection.DATABASE
     if find_definition(rt, coll, name) is not None:
         return []

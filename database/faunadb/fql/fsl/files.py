@@ -22,6 +22,7 @@ from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.fsl.to_definition import Fields, item_to_definition
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
+from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
@@ -30,7 +31,6 @@ from faunadb.fql.syntax.nodes import Span
 from faunadb.model.schema import SystemCollection
 
 MAIN = "main.fsl"
-STAGED = "*staged"  # Holds the staged schema. A file name cannot start with `*`.
 FILES_MAX = 1024
 GENERATED_HEADER = """// The items in this file were created or changed by FQL queries.
 // You can edit this file and push it. Comments are preserved.
@@ -136,9 +136,11 @@ def stored_files(rt: Runtime) -> Files:
 
 
 def source_document_ids(rt: Runtime) -> dict[str, int]:
-    """Return the ID of the document that stores each file, and `STAGED`, by name."""
+    """Return the ID of the document that stores each file, by name."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
-    return {str(source.data["name"]): source.id for source in sources}
+    return {
+        str(source.data["name"]): source.id for source in sources if source.data["name"] != STAGED
+    }
 
 
 def current_files(rt: Runtime) -> Files:

@@ -11,6 +11,8 @@ privileges and the effect limit.
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.authorization import (
     ADMIN_ONLY_COLLECTIONS,
@@ -20,6 +22,7 @@ from faunadb.fql.runtime.authorization import (
 )
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import null_access, query_error
+from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
@@ -385,7 +388,10 @@ def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
     }
     if document.coll == SystemCollection.COLLECTION:
         redefined = rt.redefined.get((document.coll, document.id))
-        _add_collection_status(redefined or rt.schema.collections.get(document.id), fields)
+        definition = redefined or rt.schema.collections.get(document.id)
+        if definition is not None and definition.staged and isinstance(rt.view, StagedView):
+            definition = replace(definition, indexes=definition.staged.declared_indexes)
+        _add_collection_status(definition, fields)
     return fields
 
 

@@ -9,7 +9,7 @@ Note: an `at` argument is a past timestamp in microseconds, from the FQL express
 None selects the query's own snapshot, including its buffered writes.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, Self
 
@@ -80,8 +80,8 @@ class Catalog(Protocol):
         """Delete a definition or secret from the `SystemCollection` `coll`."""
         ...
 
-    def next_definition_id(self, coll: int) -> int:
-        """Return the lowest unused ID for a new definition in `coll`."""
+    def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
+        """Return the lowest ID for a new definition in `coll` that is unused and not in `taken`."""
         ...
 
     def next_index_id(self) -> int:
@@ -90,6 +90,15 @@ class Catalog(Protocol):
 
     def staging(self) -> AbstractContextManager[None]:
         """Stage the definitions written inside the `with` block and start their index builds."""
+        ...
+
+    def stage_collection(
+        self, doc_id: int, data: Fields | None, steps: Sequence[Step]
+    ) -> CollectionDefinition:
+        """Replace the staged definition of an active collection, or remove it if `data` is None.
+
+        Start its index builds, and return the active definition with the staged one attached.
+        """
         ...
 
     def discard_staged(self) -> None:

@@ -14,7 +14,6 @@ from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.catalog.error_locations import check_files, run_deferred_checks
 from faunadb.fql.fsl.files import (
-    STAGED,
     Change,
     Files,
     InvalidSchemaFiles,
@@ -156,7 +155,7 @@ def store_files(rt: Runtime, files: Files) -> None:
         return
     document_ids = source_document_ids(rt)
     for name, doc_id in document_ids.items():
-        if name not in files and name != STAGED:
+        if name not in files:
             rt.view.catalog.delete_definition(SystemCollection.SCHEMA_SOURCE, doc_id)
     for name, content in files.items():
         doc_id = document_ids.get(name) or rt.view.catalog.next_definition_id(

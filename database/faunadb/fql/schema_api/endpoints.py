@@ -16,7 +16,6 @@ from faunadb.errors import Forbidden, QueryError
 from faunadb.fql.auth.access_providers import find_provider
 from faunadb.fql.fsl.files import (
     Change,
-    DefinitionKey,
     Files,
     InvalidSchemaFiles,
     check_file_names,
@@ -35,14 +34,16 @@ from faunadb.fql.schema_api.apply import apply_files, store_files
 from faunadb.fql.schema_api.data_loss import find_data_loss
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
-from faunadb.fql.schema_api.items import KINDS, get_item, rename_item, with_item, without_item
+from faunadb.fql.schema_api.items import KINDS, get_item, with_item, without_item
 from faunadb.fql.schema_api.staging import (
-    StagedSchema,
+    Rename,
     abandon,
+    apply_renames,
     commit,
-    is_stale,
+    implied_renames,
     stage,
-    staged_schema,
+    staged_files,
+    staged_renames,
     staging_status,
 )
 from faunadb.fql.syntax.error_summary import full_message
@@ -71,7 +72,7 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     version that the client expects, in microseconds, or None to skip that check. `staged` selects
     the staged schema instead of the active one. `override` makes a push delete the files that it
     omits. `details` is an extension for tools: a diff also lists the data that a push would discard
-    and locates every error, and the status reports whether the staged schema is stale.
+    and locates every error.
     """
 
     action: str
@@ -123,14 +124,12 @@ def handle_schema_request(
     # may only read, because its writes are discarded.
     rt = Runtime(view, context, compiler, steps_left=steps)
     rt.context = context.child(role="admin")
-    staged = staged_schema(rt)
     if request.action in ("commit", "abandon"):
-        (commit if request.action == "commit" else abandon)(rt, staged)
+        (commit if request.action == "commit" else abandon)(rt)
         return SchemaResponse(200, {}, changed=True)
     if request.action == "status":
-        details = {"stale": staged is not None and is_stale(rt, staged)} if request.details else {}
-        return SchemaResponse(200, _status(rt, staged, request.diff) | details)
-    files = current_files(rt) if staged is None or not request.staged else staged.files
+        return SchemaResponse(200, _status(rt, request.diff))
+    files = staged_files(rt) if request.staged and rt.schema.is_staged else current_files(rt)
     files = _visible(rt, files)
     if request.action == "files":
         return SchemaResponse(200, {"files": [{"filename": name} for name in sorted(files)]})
@@ -139,8 +138,8 @@ def handle_schema_request(
             return SchemaResponse(404, {"message": "Not found"})
         return SchemaResponse(200, {"content": files[request.name]})
     if request.kind:
-        return _handle_item(rt, request, files, staged)
-    return _handle_push(rt, request, files, staged)
+        return _handle_item(rt, request, files)
+    return _handle_push(rt, request, files)
 
 
 def _visible(rt: Runtime, files: Files) -> Files:
@@ -157,9 +156,7 @@ def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
     return SchemaResponse(200, {"jwks_uri": provider.data["jwks_uri"], "databases": path})
 
 
-def _handle_item(
-    rt: Runtime, request: SchemaRequest, before: Files, staged: StagedSchema | None
-) -> SchemaResponse:
+def _handle_item(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaResponse:
     kind, name = request.kind, request.name
     if request.action == "item":
         found = get_item(rt, before, kind, name)
@@ -176,43 +173,41 @@ def _handle_item(
         after, new_name = put or (None, "")
     if after is None:
         return SchemaResponse(404, {"message": "Not found"})
+    keys = (KINDS[kind][0], name), (KINDS[kind][0], new_name)
+    renames = [keys] if name and not deletes and new_name != name else []
     if request.action.startswith("check"):
-        keys = (KINDS[kind][0], name), (KINDS[kind][0], new_name)
-        renamed = keys if name and not deletes and new_name != name else None
-        diff = _diff_files(rt, before, after, request.diff, renamed)
+        diff = _diff_files(rt, before, after, request.diff, renames)
         apply_files(rt, after)
         return SchemaResponse(200, {"diff": diff})
     if deletes:
         deleted = get_item(rt, before, kind, name)
-        _activate(rt, after, staged)
+        _activate(rt, after)
         return SchemaResponse(200, {**(deleted or {}), "definition": None}, changed=True)
-    if name and new_name != name:
-        rename_item(rt, kind, name, new_name)
-    _activate(rt, after, staged)
+    apply_renames(rt, renames)
+    _activate(rt, after)
     return SchemaResponse(200, get_item(rt, after, kind, new_name) or {}, changed=rt.writes > 0)
 
 
-def _activate(rt: Runtime, files: Files, staged: StagedSchema | None) -> None:
+def _activate(rt: Runtime, files: Files) -> None:
     """Apply and store the files, and abandon any staged schema."""
+    apply_renames(rt, implied_renames(rt, files))
     apply_files(rt, files)
     store_files(rt, files)
-    if staged is not None:
-        abandon(rt, staged)
+    if rt.schema.is_staged:
+        abandon(rt)
 
 
-def _status(rt: Runtime, staged: StagedSchema | None, style: str) -> dict[str, Any]:
-    if staged is None:
+def _status(rt: Runtime, style: str) -> dict[str, Any]:
+    if not rt.schema.is_staged:
         return {"status": "none"} | ({"pending_summary": "", "diff": ""} if style else {})
-    status, pending_summary = staging_status(rt, staged)
+    status, pending_summary = staging_status(rt)
     if not style:
         return {"status": status}
-    diff = _diff_files(rt, current_files(rt), staged.files, style)
+    diff = _diff_files(rt, current_files(rt), staged_files(rt), style, staged_renames(rt))
     return {"status": status, "pending_summary": pending_summary, "diff": diff}
 
 
-def _handle_push(
-    rt: Runtime, request: SchemaRequest, before: Files, staged: StagedSchema | None
-) -> SchemaResponse:
+def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaResponse:
     files = dict(request.files)
     check_file_names(files)
     after = {} if request.override else dict(before)
@@ -220,7 +215,9 @@ def _handle_push(
     check_file_names(after)
     rt.charge(sum(map(len, after.values())) // 4)
     if request.action in ("diff", "validate"):
-        body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff)}
+        renames = implied_renames(rt, after)
+        body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff, renames)}
+        apply_renames(rt, renames)
         if request.details:
             body["data_loss"] = find_data_loss(rt, after)
         apply_files(rt, after, locate_errors=request.details)
@@ -228,7 +225,7 @@ def _handle_push(
     if request.staged:
         stage(rt, after)
         return SchemaResponse(200, {}, changed=True)
-    _activate(rt, after, staged)
+    _activate(rt, after)
     return SchemaResponse(200, {}, changed=rt.writes > 0)
 
 
@@ -237,19 +234,20 @@ def _diff_files(
     before: Files,
     after: Files,
     style: str,
-    renamed: tuple[DefinitionKey, DefinitionKey] | None = None,
+    renames: Sequence[Rename],
 ) -> str:
-    """Return the diff of two sets of files. `renamed` holds a renamed item's old and new key."""
+    """Return the diff of two sets of files. Renames that they do not contain are ignored."""
     before, after = _visible(rt, before), _visible(rt, after)
     old, new = parse_files(before), parse_files(after)
     rt.charge(len(new.definitions) + len(old.definitions))
     if style == "textual":
         return textual_diff(before, after)
-    changes = list(diff_definitions(old.definitions, new.definitions))
-    if renamed is not None:
-        changes = [change for change in changes if change.key not in renamed]
-        old_key, new_key = renamed
-        changes.append(Change(old_key, old.definitions[old_key], new.definitions[new_key]))
+    changes = [
+        Change(old_key, old.definitions.pop(old_key), new.definitions.pop(new_key))
+        for old_key, new_key in renames
+        if old_key in old.definitions and new_key in new.definitions
+    ]
+    changes += diff_definitions(old.definitions, new.definitions)
     migrated = {}
     if style != "summary":
         migrated = {change.key: _migration_summary(rt, change) for change in changes}

@@ -11,7 +11,6 @@ from typing import Any
 
 import msgspec
 
-from faunadb.fql.catalog import system_collections
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.fsl.files import MAIN, Files, InvalidSchemaFiles, parse_files
 from faunadb.fql.runtime.state import Doc, Runtime
@@ -64,11 +63,6 @@ def with_item(files: Files, kind: str, name: str, snippet: str) -> tuple[Files, 
         return {**files, MAIN: text.rstrip("\n") + "\n"}, item_name
     changed = _replace_item(files, coll, name, snippet.strip("\n"))
     return None if changed is None else (changed, item_name)
-
-
-def rename_item(rt: Runtime, kind: str, name: str, new: str) -> None:
-    """Rename the definition of an item, keeping its documents."""
-    system_collections.update(rt, Doc(KINDS[kind][0], 0, name=name), {"name": new}, replace=False)
 
 
 def without_item(files: Files, kind: str, name: str) -> Files | None:

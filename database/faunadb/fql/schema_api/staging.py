@@ -1,67 +1,138 @@
 """Staged schemas: staging, status, commit and abandonment.
 
-The staged files are stored in one hidden document. Each collection also stores its staged
-definition next to the active one, and the staged indexes are built in the background
-(`store/staging.py`). Queries do not see any of this. A commit pushes the staged files once all
-indexes are built.
+The staged files are stored in one hidden document, and each definition that differs from the active
+one in another (`runtime/staged_view.py`). Queries that change the schema meanwhile change those
+definitions, so the active schema stays as it is until the commit. Each collection also stores its
+staged definition next to the active one, and the staged indexes are built in the background
+(`store/staging.py`). A commit activates the staged definitions once all indexes are built.
 
-Note: the files describe the entire schema, so a commit would undo any change that a query made
-after they were staged. Such a commit is rejected, and the files must be staged again.
+Note: files identify a definition by its name, and cannot express a rename. A commit therefore uses
+the staged definitions, and a push repeats the staged renames that its files agree with.
 """
 
-from hashlib import sha256
-from typing import Any
-
-import msgspec
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from faunadb.errors import QueryError
-from faunadb.fql.fsl.files import STAGED, Files, live_definitions, source_document_ids
-from faunadb.fql.fsl.printer import print_definition
-from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.catalog import system_collections
+from faunadb.fql.catalog.error_locations import check_files
+from faunadb.fql.catalog.protection import collection_deletion_failure, destructive_changes
+from faunadb.fql.fsl.files import DefinitionKey, Files, live_definitions, parse_files, patched_files
+from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.errors import constraint_error
+from faunadb.fql.runtime.staged_view import (
+    STAGED,
+    STAGED_COLLECTIONS,
+    query_view,
+    stage_definition,
+    staged_definitions,
+)
+from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.schema_api.apply import apply_files, store_files
+from faunadb.model.codec import encode_value
+from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
+    STAGED_FILES_ID,
     CollectionDefinition,
+    Document,
     IndexDefinition,
     IndexStatus,
     SystemCollection,
 )
 from faunadb.model.values import Fields
 
-_STALE_MESSAGE = "The active schema changed after the files were staged. Stage the files again."
+Rename = tuple[DefinitionKey, DefinitionKey]  # The old and the new key.
+_SOURCES = SystemCollection.SCHEMA_SOURCE
 
 
-class StagedSchema(msgspec.Struct, frozen=True):
-    """The staged files. `live` is the digest of the active definitions when they were staged."""
-
-    files: Files
-    live: str
-
-
-def staged_schema(rt: Runtime) -> StagedSchema | None:
-    """Return the staged schema, or None if there is none."""
-    for source in rt.view.scan(SystemCollection.SCHEMA_SOURCE):
-        if source.data["name"] == STAGED:
-            return StagedSchema(_stored_to_files(source.data["files"]), str(source.data["live"]))
-    return None
+@contextmanager
+def _staged_definitions(rt: Runtime) -> Iterator[None]:
+    """Read the staged definitions inside the `with` block, as a query does."""
+    active, rt.view = rt.view, query_view(rt.view)
+    try:
+        yield
+    finally:
+        rt.view = active
 
 
-def _stored_to_files(files: Any) -> Files:
-    return {str(name): str(text) for name, text in files.items()}
+def staged_files(rt: Runtime) -> Files:
+    """Return the files of the staged schema, patched with the changes that queries have made."""
+    with _staged_definitions(rt):
+        return patched_files(_pushed_files(rt), live_definitions(rt))
+
+
+def _pushed_files(rt: Runtime) -> Files:
+    source = rt.view.get(_SOURCES, STAGED_FILES_ID)
+    files = None if source is None else source.data["files"]
+    assert isinstance(files, dict), "a schema is staged"
+    return {name: str(text) for name, text in files.items()}
+
+
+def _staged_changes(rt: Runtime) -> Iterator[tuple[Document | None, Document | None]]:
+    """Yield the active and the staged version of each definition that the staged schema changes."""
+    for coll in STAGED_COLLECTIONS if rt.schema.is_staged else ():
+        for doc_id, staged in staged_definitions(rt.view, coll).items():
+            rt.charge(READ_STEPS)
+            yield rt.view.get(coll, doc_id), staged
+
+
+def _key(definition: Document) -> DefinitionKey:
+    return definition.coll, str(definition.data["name"])
+
+
+def staged_renames(rt: Runtime) -> list[Rename]:
+    """Return the renames that queries have added to the staged schema."""
+    pairs = ((_key(old), _key(new)) for old, new in _staged_changes(rt) if old and new)
+    return [(old, new) for old, new in pairs if old != new]
+
+
+def implied_renames(rt: Runtime, files: Files) -> list[Rename]:
+    """Return the staged renames without which a push of `files` would delete a definition."""
+    renames = staged_renames(rt)
+    if not renames:
+        return []
+    pushed, active = parse_files(files).definitions, live_definitions(rt)
+    return [
+        (old, new)
+        for old, new in renames
+        if old not in pushed and new in pushed and new not in active
+    ]
+
+
+def apply_renames(rt: Runtime, renames: Sequence[Rename]) -> None:
+    """Rename active definitions, keeping their documents."""
+    for (coll, old), (_, new) in renames:
+        system_collections.update(rt, Doc(coll, 0, name=old), {"name": new}, replace=False)
 
 
 def stage(rt: Runtime, files: Files) -> None:
-    """Validate the files as a push does, and store them as the staged schema."""
-    live = _active_schema_digest(rt)
+    """Validate the files as a push does, and make them the staged schema."""
+    # Files cannot express `data`, so a push keeps it.
+    staged = {_key(new): new.data.get("data") for _, new in _staged_changes(rt) if new}
+    before = _all_definitions(rt)
     with rt.view.catalog.staging():
+        apply_renames(rt, implied_renames(rt, files))
         apply_files(rt, files)
-    number = source_document_ids(rt).get(STAGED)
-    if number is None:
-        number = rt.view.catalog.next_definition_id(SystemCollection.SCHEMA_SOURCE)
-    fields: Fields = {"name": STAGED, "files": {**files}, "live": live}
-    rt.view.catalog.put_definition(SystemCollection.SCHEMA_SOURCE, number, fields)
+        after = _all_definitions(rt)
+    _delete_staged_documents(rt)
+    for (coll, doc_id), data in (before | after).items():
+        name, new = str(data["name"]), after.get((coll, doc_id))
+        if new is not None and (coll, name) in staged:
+            new = {key: value for key, value in new.items() if key != "data"}
+            new |= {} if staged[coll, name] is None else {"data": staged[coll, name]}
+        if encode_value(new) != encode_value(before.get((coll, doc_id))):
+            stage_definition(rt.view, coll, doc_id, name, new)
+    fields: Fields = {"name": STAGED, "files": {**files}}
+    rt.view.catalog.put_definition(_SOURCES, STAGED_FILES_ID, fields)
 
 
-def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
+def _all_definitions(rt: Runtime) -> dict[tuple[int, int], Fields]:
+    found = {(coll, one.id): one.data for coll in STAGED_COLLECTIONS for one in rt.view.scan(coll)}
+    rt.charge(READ_STEPS * len(found))
+    return found
+
+
+def staging_status(rt: Runtime) -> tuple[str, str]:
     """Return "ready", "pending" or "failed", and a text that lists what blocks the commit."""
     lines = []
     statuses = set()
@@ -75,18 +146,10 @@ def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
             statuses.add(index.status)
             mark = "!" if index.status is IndexStatus.FAILED else "~"
             lines.append(f"  {mark} {_index_label(index)}: {index.status}")
-    stale = is_stale(rt, staged)
-    if stale:
-        lines.append(f"! {_STALE_MESSAGE}")
     text = "".join(f"{line}\n" for line in lines)
-    if stale or IndexStatus.FAILED in statuses:
+    if IndexStatus.FAILED in statuses:
         return "failed", text
     return "pending" if statuses else "ready", text
-
-
-def is_stale(rt: Runtime, staged: StagedSchema) -> bool:
-    """Return whether the active schema has changed since the files were staged."""
-    return _active_schema_digest(rt) != staged.live
 
 
 def _required_indexes(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:
@@ -102,11 +165,11 @@ def _index_label(index: IndexDefinition) -> str:
     return f"unique constraint on [{paths}]"
 
 
-def commit(rt: Runtime, staged: StagedSchema | None) -> None:
+def commit(rt: Runtime) -> None:
     """Make the staged schema active. Raises `invalid_schema` unless its status is "ready"."""
-    if staged is None:
+    if not rt.schema.is_staged:
         raise _invalid_schema("There is no staged schema to commit")
-    status, _ = staging_status(rt, staged)
+    status, _ = staging_status(rt)
     if status == "pending":
         raise _invalid_schema(
             "Cannot commit schema before it is in the `ready` state. Check schema status for "
@@ -116,28 +179,67 @@ def commit(rt: Runtime, staged: StagedSchema | None) -> None:
         raise _invalid_schema(
             "Cannot commit schema in the `failed` state. Check schema status for details."
         )
-    apply_files(rt, staged.files)
-    store_files(rt, staged.files)
-    abandon(rt, staged)
+    files = _pushed_files(rt)
+    _activate_definitions(rt)
+    check_files(rt, parse_files(files), files)
+    store_files(rt, files)
+    abandon(rt)
 
 
-def abandon(rt: Runtime, staged: StagedSchema | None) -> None:
+def _activate_definitions(rt: Runtime) -> None:
+    """Write the staged definitions, repeating the checks that depend on more than the schema."""
+    changes = list(_staged_changes(rt))
+    roles = {old[1]: new[1] for old, new in staged_renames(rt) if old[0] == SystemCollection.ROLE}
+    with _staged_definitions(rt):
+        steps = [_migration_steps(rt, old, new) for old, new in changes]
+    for (old, new), migration in zip(changes, steps, strict=True):
+        if old is not None and old.coll == SystemCollection.COLLECTION and rt.context.protected:
+            _check_protection(old, new)
+        if new is not None:
+            system_collections.write(rt, Doc(new.coll, new.id), new.data, migration)
+        elif old is not None:
+            rt.view.catalog.delete_definition(old.coll, old.id)
+    system_collections.rename_roles_of_keys(rt, roles)
+    for old, new in changes:
+        if old is not None and new is None and old.coll == SystemCollection.ROLE:
+            system_collections.check_role_unused(rt, _key(old)[1])
+
+
+def _migration_steps(rt: Runtime, old: Document | None, new: Document | None) -> Sequence[Step]:
+    """Return the steps with which the staged indexes were built.
+
+    A collection that was empty when it was staged has none, but may have documents by now.
+    """
+    if old is None or new is None or old.coll != SystemCollection.COLLECTION:
+        return ()
+    active = rt.schema.collections[old.id]
+    if active.staged is not None and len(active.staged.migrations) > len(active.migrations):
+        return active.staged.migrations[-1].steps
+    return system_collections.migration_steps(rt, new.data, old)
+
+
+def _check_protection(old: Document, new: Document | None) -> None:
+    subject = f"Collection `{_key(old)[1]}`"
+    if new is None:
+        raise constraint_error("delete", subject, [collection_deletion_failure()])
+    if failures := list(destructive_changes(old.data, new.data)):
+        raise constraint_error("update", subject, failures)
+
+
+def abandon(rt: Runtime) -> None:
     """Discard the staged schema. Its indexes are removed in the background."""
-    if staged is None:
+    if not rt.schema.is_staged:
         raise _invalid_schema("There is no staged schema to abandon")
     rt.view.catalog.discard_staged()
-    number = source_document_ids(rt)[STAGED]
-    rt.view.catalog.delete_definition(SystemCollection.SCHEMA_SOURCE, number)
+    _delete_staged_documents(rt)
     rt.writes += 1
+
+
+def _delete_staged_documents(rt: Runtime) -> None:
+    for source in list(rt.view.scan(_SOURCES)):
+        if source.data["name"] == STAGED:
+            rt.view.catalog.delete_definition(_SOURCES, source.id)
 
 
 def _invalid_schema(message: str) -> QueryError:
     return QueryError("invalid_schema", message)
-
-
-def _active_schema_digest(rt: Runtime) -> str:
-    """Return a hash of the active definitions in canonical form."""
-    found = sha256()
-    for (coll, _), fields in sorted(live_definitions(rt).items()):
-        found.update(print_definition(coll, fields).encode() + b"\0")
-    return found.hexdigest()

@@ -212,9 +212,9 @@ class Observer:
         if not diff.summary:
             return diff
         # Naming the version makes all three responses describe the same state.
-        path = f"staged/status?diff=summary&details=true&version={version}"
+        path = f"staged/status?diff=summary&version={version}"
         staged = await self._client.get_schema(connection, name, path)
-        if staged["status"] == "none" or staged["stale"]:
+        if staged["status"] == "none":
             return diff
         path = f"diff?diff=summary&staged=true&version={version}"
         if (await post(connection, name, path, files))["diff"]:  # other files are staged

@@ -88,9 +88,12 @@ def _deletion(database: Database, observed: Observation) -> Steps:
 def _keys(database: Database, observed: Observation, contents: Contents) -> Steps:
     declared = {key.name: key for key in database.spec.keys}
     yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
+    is_staged = isinstance(contents.schema, SchemaDiff) and contents.schema.staging != "none"
     for spec in declared.values():
         keys = [key for key in contents.keys if key.name == spec.name]
-        yield from _key(database, observed, spec, keys, contents.roles)
+        # Queries list the staged roles, which grant nothing yet. A new key waits for the commit.
+        roles = frozenset[str]() if is_staged and not keys else contents.roles
+        yield from _key(database, observed, spec, keys, roles)
     in_use = {database.secret_name(spec) for spec in declared.values()}
     yield from (DeleteSecret(each) for name, each in observed.secrets.items() if name not in in_use)
 

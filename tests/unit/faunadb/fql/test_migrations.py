@@ -234,18 +234,31 @@ def test_new_index_serves_historical_reads_of_small_collections() -> None:
         store.data(f"{past}C.byA(5).count()")
 
 
-def test_schema_change_by_a_query_fails_the_staged_schema(large: RealStore) -> None:
-    """A commit would undo the change, so the files must be staged again."""
+def test_index_that_a_query_adds_to_the_staged_schema_delays_the_commit(large: RealStore) -> None:
     large.schema("update", OLD + "collection Next {}", staged=True)
-    large.data('Collection.create({ name: "Other" }).name')
-    status = large.schema("status", diff="summary").body
-    assert "failed" == status["status"]
-    assert status["pending_summary"].endswith(" Stage the files again.\n")
-    with pytest.raises(QueryError, match="in the `failed` state"):
-        large.schema("commit")
-    large.schema("update", OLD + "collection Next {}; collection Other {}", staged=True)
+    add = 'C.definition.update({ indexes: { sorted: { values: [{ field: ".b" }] } } })'
+    assert "building" == large.data(f"{add}.indexes.sorted.status")
+    assert "pending" == large.schema("status").body["status"]
+    large.data("C.create({ a: 0, b: -1 }).id")
+    large.build()
+    with pytest.raises(QueryError, match="`sorted` does not exist"):
+        large.data("C.sorted()")
     large.schema("commit")
-    assert ["C", "Next", "Other"] == sorted(large.data("Collection.all().map(.name).toArray()"))
+    assert [MANY + 2, -1] == large.data("[C.sorted().count(), C.sorted().first()!.b]")
+
+
+@pytest.mark.parametrize("staged", [True, False])
+def test_push_replaces_the_backfill_of_the_staged_schema(staged: bool) -> None:
+    store = RealStore()
+    store.schema("update", "collection C { a: Int }")
+    store.data("C.create({ a: 1 }).id")
+    text = """collection C { a: Int; b: Number; index byB { terms [.b] }
+      migrations { add .b; backfill .b = VALUE } }"""
+    store.schema("update", text.replace("VALUE", "1"), staged=True)
+    store.schema("update", text.replace("VALUE", "2"), staged=staged)
+    if staged:
+        store.schema("commit")
+    assert [0, [2]] == store.data("[C.byB(1).count(), C.byB(2).map(d => d.data.b).toArray()]")
 
 
 def test_abandoning_a_staged_schema_removes_its_files_and_indexes(large: RealStore) -> None:

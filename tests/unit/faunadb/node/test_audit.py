@@ -156,7 +156,9 @@ def test_schema_api_is_reported(audited: Audited) -> None:
         "update", "collection A {}"
     )
     assert [] == send("update", "collection A {}")
-    assert ["staged_schema.create"] == send("update", changed, staged=True)
+    assert ["staged_collection.write A", "staged_role.write r", "staged_schema.create"] == send(
+        "update", changed, staged=True
+    )
     assert [
         "collection.update A",
         "role.create r",

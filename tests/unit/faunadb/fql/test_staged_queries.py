@@ -1,0 +1,189 @@
+"""Schema changes that queries make while a schema is staged. They join the staged schema."""
+
+from typing import Any
+
+import pytest
+
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from support.fql.engine_store import EngineStore
+
+ACTIVE = """collection Dock { size: Int }
+function fee() { 1 }
+role clerk { privileges Dock { read } }
+access provider Port { issuer "old"; jwks_uri "https://keys" }
+"""
+STAGED = ACTIVE + "collection Pier {}\n"
+DEFINITIONS = """[Collection, Function, Role, AccessProvider].map(kind => kind.all()
+  .map(one => Object.assign(Object.fromEntries(Object.entries(one)), { ts: null }))
+  .toArray())"""
+
+
+def schema(store: EngineStore, action: str, text: str | None = None, **options: Any) -> Any:
+    files = () if text is None else (("main.fsl", text),)
+    response = store.schema(SchemaRequest(action, files, **options))
+    assert 200 == response["status"], response
+    return response["data"]
+
+
+def outcome(store: EngineStore, query: str, who: str = "admin") -> Any:
+    """Return the data or the error code of a query, without keeping its writes."""
+    response = store.query(query, who, commit=False)
+    return response["data"] if response["status"] == 200 else response["data"]["code"]
+
+
+@pytest.fixture
+def store() -> EngineStore:
+    store = EngineStore()
+    schema(store, "update", ACTIVE)
+    store.data("Dock.create({ id: 1, size: 5 }).id")
+    schema(store, "update", STAGED, staged=True)
+    return store
+
+
+# The change, a query that observes it, its caller, and its outcome without and with the change.
+CHANGES = [
+    (
+        'Collection.byName("Dock")!.update({ name: "Quay" })',
+        "Dock.all().count()",
+        "admin",
+        1,
+        "unbound_variable",
+    ),
+    (
+        'Dock.definition.update({ name: "Quay" })',
+        "Quay(1)!.size",
+        "@role/clerk",
+        "unbound_variable",
+        5,
+    ),
+    ('Collection.create({ name: "Yard" })', "Yard.all().count()", "admin", "unbound_variable", 0),
+    (
+        'Collection.byName("Pier")!.update({ alias: "Mole" })',
+        "Mole.all().count()",
+        "admin",
+        "unbound_variable",
+        0,
+    ),
+    (
+        'Collection.byName("Pier")!.delete()',
+        "Pier.all().count()",
+        "admin",
+        "unbound_variable",
+        "unbound_variable",
+    ),
+    (
+        'Role.byName("clerk")!.delete(); Dock.definition.delete()',
+        "Dock(1)!.size",
+        "admin",
+        5,
+        "unbound_variable",
+    ),
+    (
+        'Dock.definition.update({ constraints: [{ unique: ["size"] }] })',
+        "Dock.create({ size: 5 }).size",
+        "admin",
+        5,
+        "constraint_failure",
+    ),
+    (
+        """Dock.definition.update({ fields: { depth: { signature: "Int", default: "3" } },
+          migrations: [{ add: { field: ".depth" } }] })""",
+        "Dock(1)!.depth",
+        "admin",
+        None,
+        3,
+    ),
+    ('fee.definition.replace({ name: "fee", body: "() => 2" })', "fee()", "admin", 1, 2),
+    ("fee.definition.delete()", "fee()", "admin", 1, "unbound_variable"),
+    ('Function.create({ name: "tax", body: "() => 3" })', "tax()", "admin", "unbound_variable", 3),
+    ('Role.byName("clerk")!.update({ privileges: [] })', "Dock.all().count()", "@role/clerk", 1, 0),
+]
+
+
+@pytest.mark.parametrize("end", ["commit", "abandon"])
+@pytest.mark.parametrize("case", CHANGES)
+def test_change_takes_effect_only_with_the_commit(
+    store: EngineStore, case: tuple[str, str, str, Any, Any], end: str
+) -> None:
+    change, probe, who, before, after = case
+    store.data(f"{change}; null")
+    assert before == outcome(store, probe, who)
+    assert ACTIVE == schema(store, "file", name="main.fsl")["content"]
+    assert "ready" == schema(store, "status")["status"]
+    schema(store, end)
+    assert (after if end == "commit" else before) == outcome(store, probe, who)
+    assert "none" == schema(store, "status")["status"]
+
+
+@pytest.mark.parametrize("staged", [True, False])
+@pytest.mark.parametrize("case", CHANGES)
+def test_pushing_the_pulled_staged_files_keeps_the_change(
+    store: EngineStore, case: tuple[str, str, str, Any, Any], staged: bool
+) -> None:
+    """In particular, a renamed collection keeps its documents."""
+    change, probe, who, _, after = case
+    store.data(f"{change}; null")
+    pulled = schema(store, "file", name="main.fsl", staged=True)["content"]
+    schema(store, "update", pulled, staged=staged)
+    if staged:
+        schema(store, "commit")
+    assert after == outcome(store, probe, who)
+
+
+def test_queries_read_the_definitions_that_the_commit_activates(store: EngineStore) -> None:
+    store.data(
+        'AccessProvider.byName("Port")!.update({ issuer: "new", data: { a: [Dock(1)] } }).name'
+    )
+    store.data('Collection.create({ name: "Yard" }); Collection.create({ name: "Shed" }).name')
+    assert ["Shed", "Yard", "Pier", "Dock"] == store.data(
+        "Collection.all().reverse().map(.name).toArray()"
+    )
+    page = store.data("Collection.all().map(.name).pageSize(2)")
+    assert ["Yard", "Shed"] == store.data("Set.paginate(after)", after=page["after"])["data"]
+    assert "constraint_failure" == outcome(store, 'Collection.create({ name: "Pier" })')
+    staged = store.data(DEFINITIONS)
+    schema(store, "commit")
+    assert staged == store.data(DEFINITIONS)
+
+
+def test_diff_of_the_staged_schema_shows_a_rename(store: EngineStore) -> None:
+    store.data('Dock.definition.update({ name: "Quay" }).name')
+    diff = schema(store, "status", diff="semantic")["diff"]
+    assert "rename to `Quay`" in diff
+    assert "Removing" not in diff
+
+
+def test_inconsistent_change_is_rejected_at_once(store: EngineStore) -> None:
+    store.data('Role.create({ name: "pilot", membership: { resource: "Pier" } }).name')
+    assert "invalid_schema" == outcome(store, 'Collection.byName("Pier")!.delete()')
+    change = 'Dock.definition.update({ fields: { size: { signature: "String" } } })'
+    assert "invalid_schema" == outcome(store, change)
+
+
+def test_keys_and_documents_are_written_at_once_and_keys_follow_the_commit(
+    store: EngineStore,
+) -> None:
+    secret = store.data(
+        """Role.byName("clerk")!.update({ name: "agent" })
+        Dock.create({ size: 6 })
+        Key.create({ role: "clerk" }).secret"""
+    )
+    assert 2 == outcome(store, "Dock.all().count()", secret)
+    schema(store, "commit")
+    assert 2 == outcome(store, "Dock.all().count()", secret)
+    assert ["agent"] == store.data("Key.all().map(.role).toArray()")
+
+
+def test_commit_cannot_delete_a_role_that_a_key_has_received_meanwhile(store: EngineStore) -> None:
+    store.data('Role.byName("clerk")!.delete()')
+    store.data('Key.create({ role: "clerk" }).id')
+    assert 400 == store.schema(SchemaRequest("commit"))["status"]
+
+
+def test_server_key_cannot_use_a_staged_role_to_gain_privileges(store: EngineStore) -> None:
+    store.data(
+        'Role.create({ name: "smith", privileges: grant }).name',
+        grant={"resource": "Key", "actions": {"create": True}},
+    )
+    create = 'Function.create({ name: "forge", body: "() => 1", role: "smith" })'
+    assert "constraint_failure" == outcome(store, create, "server")
