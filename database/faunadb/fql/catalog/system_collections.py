@@ -410,9 +410,12 @@ def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
             before = other.data.get(field)
             after = _renamed(before, old, new)
             if after != before:
+                was_written = (referrer_coll, other.id) in rt.redefined
                 write(
                     rt, Doc(referrer_coll, other.id), {**other.data, field: after}, old=other.data
                 )
+                if not was_written:  # Its earlier errors must not block the rename.
+                    del rt.redefined[referrer_coll, other.id]
 
 
 def rename_roles_of_keys(rt: Runtime, names: Mapping[str, str]) -> None:

@@ -94,7 +94,7 @@ def find_schema_errors(rt: Runtime) -> list[SchemaError]:
         *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
         *_new_errors(rt, roles, removed, resources, _membership_problems),
         *_new_errors(rt, roles, removed, resources | functions, _privilege_problems),
-        *_new_errors(rt, roles, removed, None, _duplicate_problems),
+        *_new_errors(rt, roles, rt.former_names, None, _duplicate_problems),
         *_new_errors(rt, function_definitions, frozenset(), None, _arity_problems),
         *_new_errors(rt, providers, removed, _names(roles), _provider_problems),
     ]

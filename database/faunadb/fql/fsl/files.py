@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.fql.fsl.comments import with_comments
 from faunadb.fql.fsl.nodes import Item
 from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.fsl.printer import print_definition
@@ -26,7 +27,6 @@ from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
-from faunadb.fql.syntax.lexer import Tokens
 from faunadb.fql.syntax.nodes import Span
 from faunadb.model.schema import SystemCollection
 
@@ -184,11 +184,10 @@ def without_access_rules(files: Files) -> Files:
 
 
 def _replacement_text(file: str, location: Location, coll: int, live: Fields | None) -> str:
-    """Return the new text of an item with its leading comments, or "" if it was deleted."""
+    """Return the new text of an item with its comments, or "" if it was deleted."""
     if live is None:
         return ""
-    text = file[location.span[0] : location.span[1]]
-    return text[: Tokens(text).starts[0]] + print_definition(coll, live)
+    return with_comments(print_definition(coll, live), file[location.span[0] : location.span[1]])
 
 
 def _is_same(key: DefinitionKey, desired: Fields, live: Fields | None) -> bool:

@@ -84,7 +84,7 @@ def _migration(step: Fields) -> str:
 
 
 def _alias(fields: Fields) -> str:
-    return f"@alias({fields['alias']})\n" if fields.get("alias") else ""
+    return f"@alias({name_text(fields['alias'])})\n" if fields.get("alias") else ""
 
 
 def _indented(text: str) -> str:

@@ -74,6 +74,11 @@ def import_schema(rt: Runtime, request: SchemaImport) -> SchemaResult:
     files = _with_collections(files, request.collections, notes)
     created = []
     if files != before:
+        if rt.schema.is_staged:  # The staged definitions assume that the active ones stay the same.
+            raise InvalidSchemaFiles(
+                "Cannot import schema items while a schema is staged. Commit or abandon the staged "
+                "schema, and run the import again."
+            )
         check_file_names(files)
         created = _apply(rt, files, notes)
     collections = dict(rt.schema.collections)

@@ -26,6 +26,17 @@ def credential(doc_id, owner, hashed=BCRYPT_HASH, **fields):
     )
 
 
+def test_schema_is_not_imported_while_another_is_staged(importer, folder):
+    """The imported collection would get the ID of the staged one."""
+    store = importer.store
+    store.schema(SchemaRequest("update", (("main.fsl", "collection Next {}"),), staged=True))
+
+    result = importer.run(write_export(folder, {"Tool": [tagged("Tool", 2)]}), status=1)
+
+    assert "Commit or abandon the staged schema" in " ".join(result.output.split())
+    assert "unbound_variable" == store.error("Tool.all()")
+
+
 def test_duplicates_are_imported_and_reported(importer, folder):
     store = importer.store
     push(store, {"main.fsl": "collection Tool { unique [.label] }"})

@@ -158,3 +158,24 @@ cases:
     fails: constraint_failure
   - query: 'Role.create({ name: "r", privileges: { resource: "triple", actions: { call: "n => true;" } } })'
     fails: constraint_failure
+
+  # The targets of a split must hold every old value.
+  - queries:
+      - 'Memo.definition.update({ fields: { level: { signature: "Double | Date" } } })'
+      - 'Memo.create({ level: 0.5 })'
+      - >-
+        Memo.definition.update({
+          fields: { level: null, note: { signature: "String" }, ratio: { signature: "Double" } },
+          migrations: [{ split: { field: ".level", to: [".note", ".ratio"] } },
+            { backfill: { field: ".note", value: "''" } }, { backfill: { field: ".ratio", value: "0.0" } }] })
+    fails: invalid_schema
+
+  # A move clears its target even in a document that lacks the source.
+  - queries:
+      - 'Memo.definition.update({ fields: { a: { signature: "Int?" } }, wildcard: "Any" })'
+      - 'Memo.create({ b: "other" })'
+      - >-
+        Memo.definition.update({ fields: { a: null, b: { signature: "Int?" } },
+          migrations: [{ move: { field: ".a", to: ".b" } }] })
+      - 'Memo.all().first()!.data'
+    is: {_b: other}

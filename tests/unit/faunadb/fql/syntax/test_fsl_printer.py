@@ -103,6 +103,25 @@ def test_changes_made_by_queries_are_patched_into_the_files() -> None:
     } == patched_files(files, parse_definitions(changed))
 
 
+def test_changed_item_keeps_the_comments_of_its_remaining_members() -> None:
+    before = """/* Stock. */
+collection A {
+  // In cents.
+  price: Int // never negative
+  // Obsolete.
+  old: String
+  migrations {
+    // Applied in May.
+    add .price
+  }
+  // More to come.
+}"""
+    changed = "collection A { price: Long; migrations { add .price; drop .old } }"
+    after = before.replace("Int", "Long").replace("  // Obsolete.\n  old: String\n", "")
+    after = after.replace("add .price\n", "add .price\n    drop .old\n")
+    assert {"a.fsl": after} == patched_files({"a.fsl": before}, parse_definitions(changed))
+
+
 def test_file_without_remaining_items_is_removed() -> None:
     assert {} == patched_files({"a.fsl": "collection A {}\n"}, {})
 
