@@ -424,7 +424,7 @@ def rename_roles_of_keys(rt: Runtime, names: Mapping[str, str]) -> None:
         rt.charge(READ_STEPS)
         new = names.get(str(key.data["role"]))
         if new is not None and not _is_child_database_key(key):
-            write(rt, Doc(key.coll, key.id), {**key.data, "role": new})
+            write(rt, Doc(key.coll, key.id), {**key.data, "role": new}, old=key.data)
 
 
 def _renamed(value: Any, old: str, new: str) -> Any:

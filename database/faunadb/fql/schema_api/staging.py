@@ -29,6 +29,7 @@ from faunadb.fql.runtime.staged_view import (
 )
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.schema_api.apply import apply_files, store_files
+from faunadb.fql.typecheck.schema_changes import check_file_types
 from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
@@ -181,7 +182,9 @@ def commit(rt: Runtime) -> None:
         )
     files = _pushed_files(rt)
     _activate_definitions(rt)
-    check_files(rt, parse_files(files), files)
+    parsed = parse_files(files)
+    check_files(rt, parsed, files)
+    check_file_types(rt, parsed, files)
     store_files(rt, files)
     abandon(rt)
 
@@ -196,9 +199,11 @@ def _activate_definitions(rt: Runtime) -> None:
         if old is not None and old.coll == SystemCollection.COLLECTION and rt.context.protected:
             _check_protection(old, new)
         if new is not None:
-            system_collections.write(rt, Doc(new.coll, new.id), new.data, migration)
+            before = None if old is None else old.data
+            system_collections.write(rt, Doc(new.coll, new.id), new.data, migration, before)
         elif old is not None:
             rt.view.catalog.delete_definition(old.coll, old.id)
+            rt.redefined[old.coll, old.id] = None
     system_collections.rename_roles_of_keys(rt, roles)
     for old, new in changes:
         if old is not None and new is None and old.coll == SystemCollection.ROLE:

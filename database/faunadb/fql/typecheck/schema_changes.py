@@ -13,6 +13,7 @@ from faunadb.fql.catalog.error_locations import invalid_update, visible_files
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
+from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.typecheck.definitions import (
@@ -96,7 +97,8 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
         return []
     before = rt.schema
     # Only a change to an existing collection or function can break another definition.
-    affects_others = any(
+    staged = rt.view if isinstance(rt.view, StagedView) else None
+    affects_others = staged is not None or any(
         (coll == SystemCollection.COLLECTION and number in before.collections)
         or (coll == SystemCollection.FUNCTION and number in before.functions)
         for coll, number in rt.redefined
@@ -110,6 +112,9 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
     known: Counter[Any] = Counter()
     for key in dict.fromkeys(key for key, _ in errors):
         old = rt.previous_definitions.get(key, documents[key].data)
+        if staged is not None:  # `before` is the active schema, which the commit will replace.
+            active = staged.active.get(*key)
+            old = None if active is None else active.data
         for error in () if old is None else _definition_errors(types, key, old):
             known.update(_fingerprints(key, error))
     findings = []

@@ -187,3 +187,14 @@ def test_server_key_cannot_use_a_staged_role_to_gain_privileges(store: EngineSto
     )
     create = 'Function.create({ name: "forge", body: "() => 1", role: "smith" })'
     assert "constraint_failure" == outcome(store, create, "server")
+
+
+def test_type_checked_database_checks_changes_against_the_staged_schema() -> None:
+    store, who = EngineStore(), "typed:admin"
+    store.data('Database.create({ name: "typed", typechecked: true }).name')
+    request = SchemaRequest("update", (("main.fsl", "collection Pier {}"),), staged=True)
+    assert 200 == store.schema(request, who)["status"]
+    store.data('Function.create({ name: "piers", body: "() => Pier.all().count()" }).name', who)
+    assert "invalid_schema" == outcome(store, 'Collection.byName("Pier")!.delete()', who)
+    assert 200 == store.schema(SchemaRequest("commit"), who)["status"]
+    assert 0 == store.data("piers()", who)
