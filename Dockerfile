@@ -33,8 +33,13 @@ FROM workshop AS operator-dependencies
 COPY requirements/fauna-operator.txt ./
 RUN /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --require-hashes --only-binary :all: -r fauna-operator.txt
 
+# The web console is built with the Node.js of build.txt. Only the result reaches the final images.
 FROM workshop AS code
+ARG NPM_CONFIG_REGISTRY=
+COPY console/.npmrc console/hatch_build.py console/package.json console/package-lock.json console/
+RUN /opt/pip/bin/python console/hatch_build.py install
 COPY pyproject.toml README.md LICENSE* ./
+COPY console console
 COPY database database
 COPY operator operator
 RUN /opt/pip/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheel . \

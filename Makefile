@@ -3,6 +3,7 @@ SHELL := /bin/bash
 PYTHON ?= /usr/bin/python3
 VENV := .venv
 BIN := $(VENV)/bin
+CONSOLE := database/faunadb/api/console_files/index.html
 SEEDS ?= 40
 INPUTS ?= 100000
 SECONDS_EACH ?= 60
@@ -22,7 +23,11 @@ run: requirements dev ## start a local Kubernetes cluster with the operator, a F
 down: ## remove the local Kubernetes cluster
 	@$(PYTHON) -m devcluster down
 
-dev: $(VENV)/.installed ## create the virtual environment for development
+dev: $(VENV)/.installed $(CONSOLE) ## create the virtual environment and build the web console
+
+# Folders are prerequisites too, so that removing a file causes a rebuild.
+$(CONSOLE): $(shell find console/src) console/bundle.js console/package-lock.json | $(VENV)/.installed
+	@$(BIN)/python console/hatch_build.py build
 
 $(VENV)/.installed: pyproject.toml requirements/dev.txt
 	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip)

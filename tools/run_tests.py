@@ -103,6 +103,7 @@ STAGES: dict[str, list[Command]] = {
         (PYTHON, "-m", "ruff", "format", "--check", "."),
         (PYTHON, "-m", "ruff", "check", "."),
         (PYTHON, "-m", "mypy"),
+        (PYTHON, "console/hatch_build.py", "check"),
         (".venv/bin/lint-imports", "--no-cache"),
         (PYTHON, "tools/unselected_tests.py"),
     ],

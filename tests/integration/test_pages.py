@@ -182,8 +182,8 @@ def test_schema_guide(tmp_path: Path) -> None:
 
 def test_single_node_tutorial(tmp_path: Path) -> None:
     """`pip install` is enough to get a working `faunadb dev`."""
-    for name in ("database", "operator"):
-        ignore = shutil.ignore_patterns("__pycache__")
+    for name in ("console", "database", "operator"):
+        ignore = shutil.ignore_patterns("__pycache__", "console_files", "node_modules")
         shutil.copytree(ROOT / name, tmp_path / name, ignore=ignore)
     for name in ("pyproject.toml", "constraints.txt", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path / name)
@@ -191,6 +191,7 @@ def test_single_node_tutorial(tmp_path: Path) -> None:
 
     assert '"data":"hello"' in output
     assert '"state": "member"' in output
+    assert any(tmp_path.glob("venv/lib/*/site-packages/faunadb/api/console_files/main.js.gz"))
 
 
 def test_streams_guide(tmp_path: Path) -> None:

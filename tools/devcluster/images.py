@@ -102,26 +102,31 @@ def tag_of(repository: Path) -> str:
 
 def sources(repository: Path) -> Iterator[Path]:
     """Yield the files that a build reads: the Dockerfile and those that `.dockerignore` allows."""
-    names = {"Dockerfile"}
+    names, ignored = {"Dockerfile"}, set()
     for line in (repository / ".dockerignore").read_text().splitlines():
         if line.startswith("!"):
             names.add(line.removeprefix("!"))
+        elif line.startswith("**/"):
+            ignored.add(line.removeprefix("**/"))
     for name in sorted(names):
         path = repository / name
         if path.is_dir():
             yield from sorted(
                 each
                 for each in path.rglob("*")
-                if each.is_file() and "__pycache__" not in each.parts
+                if each.is_file() and ignored.isdisjoint(each.relative_to(repository).parts)
             )
         elif path.exists():
             yield path
 
 
-def pip_index() -> list[str]:
-    """Return the build arguments that pass on the host's package index setting."""
-    index = os.environ.get("PIP_INDEX_URL")
-    return ["--build-arg", f"PIP_INDEX_URL={index}"] if index else []
+def package_registries() -> list[str]:
+    """Return the build arguments that pass on the host's registry settings for pip and npm."""
+    arguments = []
+    for name in ("PIP_INDEX_URL", "NPM_CONFIG_REGISTRY"):
+        if address := os.environ.get(name) or os.environ.get(name.lower()):
+            arguments += ["--build-arg", f"{name}={address}"]
+    return arguments
 
 
 def pip_certificates() -> Path | None:
@@ -159,7 +164,7 @@ def _build(missing: Iterable[Image], repository: Path) -> None:
 
 def _pip_settings() -> list[str]:
     """Return the build arguments that let pip in the build reach the host's package index."""
-    settings = pip_index()
+    settings = package_registries()
     if (certificates := pip_certificates()) is not None:
         settings += ["--volume", f"{certificates}:{CERTIFICATES_INSIDE}:ro"]
         settings += ["--build-arg", f"PIP_CERT={CERTIFICATES_INSIDE}"]

@@ -17,7 +17,7 @@ from pathlib import Path
 from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.commands import run
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
-from devcluster.images import TARGETS, ensure_images, pip_index, push
+from devcluster.images import TARGETS, ensure_images, package_registries, push
 from devcluster.paths import REPOSITORY
 from devcluster.progress import stage
 from devcluster.select_provider import docker_answers
@@ -49,7 +49,7 @@ def push_images(registry: str, tag: str, platforms: str) -> list[str]:
     if docker_answers():
         for target, reference in references.items():
             command = ["docker", "buildx", "build", "--push", "--target", target]
-            command += ["--tag", reference, *pip_index()]
+            command += ["--tag", reference, *package_registries()]
             command += ["--platform", platforms] if platforms else []
             if status := subprocess.run([*command, str(REPOSITORY)], check=False).returncode:
                 raise CommandFailed(command, status, "see the output above")

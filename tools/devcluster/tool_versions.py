@@ -51,6 +51,8 @@ TEST_PACKAGES = {
     "/usr/share/doc/python3-pip": "python3-pip",
     "/etc/ssl/certs/ca-certificates.crt": "ca-certificates",
 }
+# For the tests of the web console, unless a browser is on the PATH.
+BROWSER_PACKAGES = {"/usr/bin/chromium": "chromium"}
 # Packages that only the local provider needs. Docker includes its own containerd and runc.
 LOCAL_PACKAGES = {
     "/usr/sbin/iptables": "iptables",
@@ -218,7 +220,8 @@ RUNTIME_PACKAGES = (
     "python3-minimal",
     "tzdata",
 )
-WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "python3-venv")
+# Node.js, which builds the web console, needs libstdc++6.
+WORKSHOP_PACKAGES = (*RUNTIME_PACKAGES, "coreutils", "dash", "libstdc++6", "python3-venv")
 # Records the packages as distroless images do, so that an SBOM or a scanner can list them.
 RECORD_PACKAGES = (
     'cd "$1" && mkdir -p var/lib/dpkg/status.d && for deb in var/cache/apt/archives/*.deb; do '

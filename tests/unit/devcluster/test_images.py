@@ -18,6 +18,7 @@ COPIED = ("Dockerfile", ".dockerignore", "pyproject.toml", "requirements/faunadb
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     (tmp_path / "requirements").mkdir()
+    (tmp_path / "console").mkdir()
     for name in COPIED:
         shutil.copy(REPOSITORY / name, tmp_path / name)
     for package in ("database/faunadb", "database/fauna_client", "operator/fauna_operator"):
@@ -27,7 +28,12 @@ def repository(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize(
-    "changed", [*(each for each in COPIED if each != ".dockerignore"), "database/faunadb/more.py"]
+    "changed",
+    [
+        *(each for each in COPIED if each != ".dockerignore"),
+        "database/faunadb/more.py",
+        "console/bundle.js",
+    ],
 )
 def test_changing_a_build_input_changes_the_tag(repository: Path, changed: str) -> None:
     before = tag_of(repository)
@@ -45,6 +51,8 @@ def test_changing_a_build_input_changes_the_tag(repository: Path, changed: str) 
         "tests/test_nothing.py",
         "database/faunadb_sim/scheduler.py",
         "database/faunadb/__pycache__/cli.cpython-311.pyc",
+        "database/faunadb/api/console_files/main.js",
+        "console/node_modules/preact/package.json",
         ".venv/pyvenv.cfg",
     ],
 )
@@ -76,7 +84,7 @@ def test_build_context_holds_only_packages_and_their_metadata() -> None:
 
     assert tops <= {
         *("Dockerfile", "LICENSE", "README.md", "requirements", "pyproject.toml"),
-        *("database", "operator"),
+        *("console", "database", "operator"),
     }
 
 

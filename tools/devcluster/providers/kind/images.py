@@ -11,7 +11,13 @@ from pathlib import Path
 
 from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.commands import run, succeeds
-from devcluster.images import CERTIFICATES_INSIDE, Image, images, pip_certificates, pip_index
+from devcluster.images import (
+    CERTIFICATES_INSIDE,
+    Image,
+    images,
+    package_registries,
+    pip_certificates,
+)
 from devcluster.paths import REPOSITORY
 from devcluster.progress import stage
 
@@ -41,7 +47,7 @@ def _pip_settings() -> list[str]:
     """
     certificates = pip_certificates()
     if certificates is None:
-        return pip_index()
+        return package_registries()
     with tempfile.TemporaryDirectory() as folder:
         shutil.copy(certificates, Path(folder, "certificates.crt"))
         Path(folder, "Dockerfile").write_text(
@@ -51,7 +57,7 @@ def _pip_settings() -> list[str]:
         with stage("docker build: certificates for pip"):
             _build("--tag", WORKSHOP, folder)
     arguments = (f"WORKSHOP_IMAGE={WORKSHOP}", f"PIP_CERT={CERTIFICATES_INSIDE}")
-    return [*pip_index(), *(word for each in arguments for word in ("--build-arg", each))]
+    return [*package_registries(), *(word for each in arguments for word in ("--build-arg", each))]
 
 
 def workshop_of(dockerfile: Path) -> str:

@@ -1,0 +1,94 @@
+// The frame around every page: the navigation and the path of the current database.
+
+import { useEffect, useMemo, useState } from "preact/hooks";
+
+import { Client } from "../api/client";
+import { AccessPage } from "../pages/access/AccessPage";
+import { ClusterPage } from "../pages/cluster/ClusterPage";
+import { DataPage } from "../pages/data/DataPage";
+import { DatabasesPage } from "../pages/DatabasesPage";
+import { QueryPage } from "../pages/query/QueryPage";
+import { SchemaPage } from "../pages/schema/SchemaPage";
+import { Button } from "../ui/controls";
+import { forgetDrafts } from "../ui/hooks";
+import { Icon } from "../ui/Icon";
+import { link, useRoute } from "./route";
+import { SignIn } from "./SignIn";
+import { storedSecret } from "./storage";
+import { toggleTheme } from "./theme";
+
+const PAGES = [
+  { name: "query", title: "Query", icon: "query", Page: QueryPage },
+  { name: "data", title: "Collections", icon: "table", Page: DataPage },
+  { name: "schema", title: "Schema", icon: "schema", Page: SchemaPage },
+  { name: "access", title: "Keys and roles", icon: "key", Page: AccessPage },
+  { name: "databases", title: "Databases", icon: "database", Page: DatabasesPage },
+  { name: "cluster", title: "Cluster", icon: "pulse", Page: ClusterPage },
+] as const;
+
+export function App() {
+  const [secret, setSecret] = useState(storedSecret.get);
+  function changeSecret(next: string | null) {
+    forgetDrafts();
+    storedSecret.set(next);
+    setSecret(next);
+  }
+  if (secret === null) return <SignIn onSignIn={changeSecret} />;
+  return <Workspace secret={secret} onSignOut={() => changeSecret(null)} />;
+}
+
+function Workspace({ secret, onSignOut }: { secret: string; onSignOut(): void }) {
+  const { parts, database } = useRoute();
+  const path = database.join("/");
+  const client = useMemo(() => new Client(secret, database), [secret, path]);
+  const current = PAGES.find((page) => page.name === parts[0]) ?? PAGES[0];
+  useEffect(() => void (document.title = `${current.title} · FaunaDB console`), [current]);
+
+  return (
+    <div class="workspace">
+      <nav class="navigation" aria-label="Pages">
+        <div class="brand">
+          <img src="icon.svg" alt="" width={26} height={26} />
+          <span>FaunaDB</span>
+        </div>
+        {PAGES.map((page) => (
+          <a href={link([page.name])} aria-current={page === current && "page"} title={page.title}>
+            <Icon name={page.icon} />
+            <span>{page.title}</span>
+          </a>
+        ))}
+        <a class="licenses" href="licenses.txt" target="_blank">
+          <span>Open-source licenses</span>
+        </a>
+      </nav>
+      <header class="top">
+        <DatabasePath database={database} page={current.name} />
+        <Button
+          kind="quiet"
+          icon="moon"
+          label="Switch between light and dark mode"
+          onClick={toggleTheme}
+        />
+        <Button kind="quiet" icon="exit" onClick={onSignOut}>
+          Sign out
+        </Button>
+      </header>
+      <main key={`${current.name} ${path}`}>
+        <current.Page client={client} parts={parts.slice(1)} />
+      </main>
+    </div>
+  );
+}
+
+function DatabasePath({ database, page }: { database: string[]; page: string }) {
+  return (
+    <nav class="path" aria-label="Current database">
+      <Icon name="database" />
+      {[location.host, ...database].map((name, depth) => (
+        <a href={link([page], database.slice(0, depth))} aria-current={depth === database.length}>
+          {name}
+        </a>
+      ))}
+    </nav>
+  );
+}

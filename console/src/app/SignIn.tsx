@@ -1,0 +1,45 @@
+// The form that asks for a secret and checks it.
+
+import { useState } from "preact/hooks";
+
+import { ApiError, Client } from "../api/client";
+import { Button, Field, Form } from "../ui/controls";
+import { useAction } from "../ui/hooks";
+import { ErrorNotice } from "../ui/states";
+
+const INVALID = "This secret is not valid. Check that it is complete and has not expired.";
+
+async function verify(secret: string): Promise<void> {
+  if (!/^[ -~]+$/.test(secret)) throw new Error(INVALID);
+  await new Client(secret).read("null").catch((error) => {
+    throw error instanceof ApiError && error.status === 401 ? new Error(INVALID) : error;
+  });
+}
+
+export function SignIn({ onSignIn }: { onSignIn(secret: string): void }) {
+  const [text, setText] = useState("");
+  const { start, isBusy, error } = useAction();
+  const secret = text.trim();
+  const hint = (
+    <>
+      A root secret, a key or a token. It is kept in this tab only. For <code>faunadb dev</code>,
+      the default is <code>secret</code>.
+    </>
+  );
+  return (
+    <main class="sign-in">
+      <Form class="card" onSubmit={() => start(() => verify(secret).then(() => onSignIn(secret)))}>
+        <img src="icon.svg" alt="" width={40} height={40} />
+        <div>
+          <h1>FaunaDB console</h1>
+          <p class="muted">Connect to {location.host}</p>
+        </div>
+        <Field label="Secret" isSecret value={text} onInput={setText} hint={hint} />
+        <ErrorNotice error={error} />
+        <Button kind="primary" disabled={isBusy}>
+          Connect
+        </Button>
+      </Form>
+    </main>
+  );
+}

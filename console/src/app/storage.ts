@@ -1,0 +1,29 @@
+// Values in the browser's storage, which may be disabled or full. The console works without it.
+
+type Area = "localStorage" | "sessionStorage";
+
+function stored(area: Area, name: string) {
+  const key = `faunadb.${name}`;
+  return {
+    get(): string | null {
+      try {
+        return window[area].getItem(key);
+      } catch {
+        return null;
+      }
+    },
+    set(value: string | null): void {
+      try {
+        if (value === null) window[area].removeItem(key);
+        else window[area].setItem(key, value);
+      } catch {
+        // The value lasts only as long as the page.
+      }
+    },
+  };
+}
+
+/** The secret belongs to one tab, and is removed when the tab closes. */
+export const storedSecret = stored("sessionStorage", "secret");
+export const storedHistory = stored("localStorage", "history");
+export const storedTheme = stored("localStorage", "theme");

@@ -1,0 +1,156 @@
+// The browser for collections and their documents.
+
+import { useState } from "preact/hooks";
+
+import type { Client } from "../../api/client";
+import { collectionNames, createCollection } from "../../api/documents";
+import { link, navigate } from "../../app/route";
+import { Button, Form, Tabs } from "../../ui/controls";
+import { NameDialog } from "../../ui/Dialog";
+import { useLoad } from "../../ui/hooks";
+import { Icon } from "../../ui/Icon";
+import { Empty, Loaded } from "../../ui/states";
+import type { PageProps } from "../page";
+import { DocumentList } from "./DocumentList";
+import { DocumentPanel, NewDocumentPanel } from "./DocumentPanel";
+import { LiveEvents } from "./LiveEvents";
+
+const VIEWS = ["Documents", "Live events"] as const;
+const NEW_DOCUMENT = "new"; // in place of an ID, which is a number
+
+export function DataPage({ client, parts }: PageProps) {
+  const names = useLoad(() => collectionNames(client), []);
+  const [dialog, setDialog] = useState<"create" | "open">();
+  const [collection = names.data?.[0], id] = parts;
+  const close = () => setDialog(undefined);
+
+  async function create(name: string) {
+    await createCollection(client, name);
+    names.reload();
+    navigate(["data", name]);
+  }
+
+  return (
+    <div class="columns">
+      <nav class="list" aria-label="Collections">
+        <div class="toolbar">
+          <h2>Collections</h2>
+          <Button
+            kind="quiet"
+            icon="plus"
+            label="New collection"
+            onClick={() => setDialog("create")}
+          />
+        </div>
+        <div class="scroll">
+          {names.data?.map((name) => (
+            <a href={link(["data", name])} aria-current={name === collection} title={name}>
+              <Icon name="table" />
+              <span>{name}</span>
+            </a>
+          ))}
+        </div>
+      </nav>
+      {collection ? (
+        <Collection key={collection} client={client} collection={collection} id={id} />
+      ) : (
+        <div class="stack">
+          <Loaded state={names}>
+            {() => (
+              <Empty icon="table" title="No collections">
+                <p>This database has none, or your secret's role may not list them.</p>
+                <p class="examples">
+                  <Button kind="primary" onClick={() => setDialog("create")}>
+                    Create a collection
+                  </Button>
+                  <Button onClick={() => setDialog("open")}>Open one by name</Button>
+                </p>
+              </Empty>
+            )}
+          </Loaded>
+        </div>
+      )}
+      {dialog === "create" && (
+        <NameDialog title="New collection" onSubmit={create} onClose={close} />
+      )}
+      {dialog === "open" && (
+        <NameDialog
+          title="Open a collection"
+          label="Open"
+          onSubmit={async (name) => navigate(["data", name])}
+          onClose={close}
+        />
+      )}
+    </div>
+  );
+}
+
+function Collection({
+  client,
+  collection,
+  id,
+}: {
+  client: Client;
+  collection: string;
+  id?: string;
+}) {
+  const [view, setView] = useState<(typeof VIEWS)[number]>("Documents");
+  const [sought, setSought] = useState("");
+  const [revision, setRevision] = useState(0);
+  const refresh = () => setRevision((each) => each + 1);
+  const open = (...document: string[]) => navigate(["data", collection, ...document]);
+
+  return (
+    <>
+      <div class="stack">
+        <div class="toolbar">
+          <h1>{collection}</h1>
+          <Tabs label="View" options={VIEWS} selected={view} onSelect={setView} />
+          <Form class="find" onSubmit={() => open(sought)}>
+            <input
+              type="text"
+              aria-label="Find by ID"
+              placeholder="Find by ID"
+              title="A document's ID is a number."
+              pattern="-?[0-9]{1,19}"
+              required
+              value={sought}
+              onInput={(event) => setSought(event.currentTarget.value.trim())}
+            />
+          </Form>
+          <Button icon="plus" onClick={() => open(NEW_DOCUMENT)}>
+            New document
+          </Button>
+        </div>
+        {view === "Documents" ? (
+          <DocumentList
+            client={client}
+            collection={collection}
+            selectedId={id}
+            revision={revision}
+          />
+        ) : (
+          <LiveEvents client={client} collection={collection} />
+        )}
+      </div>
+      {id === NEW_DOCUMENT ? (
+        <NewDocumentPanel
+          client={client}
+          collection={collection}
+          onCreated={(created) => (refresh(), open(created))}
+          onClose={() => open()}
+        />
+      ) : (
+        id && (
+          <DocumentPanel
+            key={id}
+            client={client}
+            address={{ collection, id }}
+            onChanged={refresh}
+            onClose={() => open()}
+          />
+        )
+      )}
+    </>
+  );
+}

@@ -1,0 +1,119 @@
+// The query editor.
+
+import { useRef, useState } from "preact/hooks";
+
+import { ApiError, type QueryResult } from "../../api/client";
+import { completeFrom, readEnvironment, type Environment } from "../../editor/completion";
+import { Editor } from "../../editor/Editor";
+import { findProblems } from "../../editor/problems";
+import { Button } from "../../ui/controls";
+import { useAction, useDraft, useLoad } from "../../ui/hooks";
+import { Empty, ErrorNotice, Notice, Spinner } from "../../ui/states";
+import { formatLine, moduleText } from "../../values/format";
+import type { PageProps } from "../page";
+import { addToHistory } from "./history";
+import { HistoryPanel } from "./HistoryPanel";
+import { Result } from "./Result";
+
+const EXAMPLES_MAX = 4;
+const RUN_KEYS = /Mac|iPhone|iPad/.test(navigator.userAgent) ? "⌘ Enter" : "Ctrl Enter";
+
+export function QueryPage({ client }: PageProps) {
+  const [text = "", setText] = useDraft<string>(`query ${client.path}`);
+  const [result, setResult] = useDraft<QueryResult>(`result ${client.path}`);
+  const [hasHistory, setHistory] = useDraft<boolean>("history panel");
+  const [sent, setSent] = useState("");
+  const { start, isBusy, error } = useAction();
+  // Only admin and server keys may read the environment. Others get no completion.
+  const environment = useLoad(() => readEnvironment(client), []);
+  const latest = useRef({ text, environment: environment.data });
+  latest.current = { text, environment: environment.data };
+
+  function change(next: string) {
+    latest.current.text = next; // the shortcut can arrive before the next render
+    setText(next);
+  }
+
+  function run() {
+    const query = latest.current.text;
+    if (!query.trim()) return;
+    start(async () => {
+      setSent(query);
+      setResult(undefined);
+      addToHistory(client, query);
+      const outcome = await client.run(query);
+      setResult(outcome);
+      if (outcome.stats.write_ops > 0) environment.reload();
+    });
+  }
+
+  const summary = error instanceof ApiError && text === sent ? error.summary : "";
+  return (
+    <div class="columns">
+      <div class="stack">
+        <div class="toolbar">
+          <h1>Query</h1>
+          <Button kind="quiet" icon="clock" onClick={() => setHistory(!hasHistory)}>
+            History
+          </Button>
+          <Button kind="primary" icon="play" disabled={isBusy || !text.trim()} onClick={run}>
+            Run <kbd aria-hidden="true">{RUN_KEYS}</kbd>
+          </Button>
+        </div>
+        <div class="query-editor">
+          <Editor
+            label="Query"
+            text={text}
+            onChange={change}
+            onSubmit={run}
+            completion={completeFrom(() => latest.current.environment)}
+            problems={findProblems(summary, "*query*", text)}
+            placeholder="Write an FQL query"
+            focusAt={text.length}
+          />
+        </div>
+        <section class="stack" aria-label="Output">
+          {isBusy && <Spinner />}
+          {error && <Failure error={error} />}
+          {!isBusy && result && <Result client={client} result={result} />}
+          {!isBusy && !error && !result && (
+            <Examples environment={environment.data} onSelect={change} />
+          )}
+        </section>
+      </div>
+      {hasHistory && <HistoryPanel onSelect={change} />}
+    </div>
+  );
+}
+
+function Failure({ error }: { error: Error }) {
+  if (!(error instanceof ApiError && error.summary)) return <ErrorNotice error={error} />;
+  const aborted = error.abort === undefined ? "" : `\nAborted with ${formatLine(error.abort)}`;
+  return (
+    <Notice tone="danger">
+      <pre>
+        <strong>{error.code}</strong>
+        {`\n${error.summary}${aborted}`}
+      </pre>
+    </Notice>
+  );
+}
+
+function Examples(props: { environment?: Environment; onSelect(query: string): void }) {
+  const queries = Object.entries(props.environment?.types ?? {})
+    .filter(([, type]) => type.type_hint === "user_collection")
+    .map(([name]) => `${moduleText(name.replace(/Collection$/, ""))}.all()`)
+    .slice(0, EXAMPLES_MAX);
+  return (
+    <Empty icon="query" title="Results appear here">
+      <p>Write a query, or start from an example.</p>
+      <p class="examples">
+        {[...queries, "Collection.all()"].map((query) => (
+          <Button onClick={() => props.onSelect(query)}>
+            <code>{query}</code>
+          </Button>
+        ))}
+      </p>
+    </Empty>
+  );
+}

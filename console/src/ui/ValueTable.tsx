@@ -1,0 +1,105 @@
+// A table with one row for each value and one column for each field.
+
+import { useState } from "preact/hooks";
+
+import { documentLink } from "../app/route";
+import { formatLine, shortTime } from "../values/format";
+import { fieldsOf, tagged, type Identity, type Value } from "../values/value";
+import { Button } from "./controls";
+
+const COLUMNS_MAX = 40;
+const ROWS_PER_STEP = 200;
+const CELL_CHARACTERS_MAX = 300;
+const SYSTEM_COLLECTIONS = ["Key", "Token", "Credential"];
+
+const isRecord = (value: Value) => value instanceof Map || tagged(value)?.kind === "doc";
+
+function isBrowsable(identity: Identity): boolean {
+  return identity.by === "id" && !SYSTEM_COLLECTIONS.includes(identity.collection);
+}
+
+export function Cell({ value }: { value: Value | undefined }) {
+  if (value === undefined) return null;
+  const special = tagged(value);
+  const full = typeof value === "string" ? value : formatLine(value);
+  const text = full.length > CELL_CHARACTERS_MAX ? `${full.slice(0, CELL_CHARACTERS_MAX)}…` : full;
+  if (special && "identity" in special && isBrowsable(special.identity)) {
+    const { collection, key } = special.identity;
+    return <a class="value" href={documentLink(collection, key)}>{`${collection} ${key}`}</a>;
+  }
+  let shown = text;
+  if (special?.kind === "time") shown = shortTime(special.text);
+  if (special?.kind === "date" || special?.kind === "long") shown = special.text;
+  return (
+    <bdi class={`value ${special?.kind ?? typeof value}`} title={text}>
+      {shown}
+    </bdi>
+  );
+}
+
+/** Return the field names. Documents show `ts` last, and `coll` only if it varies. */
+function columnsOf(rows: Value[]): string[] {
+  const names = new Set(rows.flatMap((row) => [...fieldsOf(row).keys()]));
+  const documents = rows.map(tagged).filter((each) => each?.kind === "doc");
+  if (documents.length === rows.length) {
+    if (new Set(documents.map((each) => each.identity.collection)).size === 1) names.delete("coll");
+    for (const name of ["ts", "ttl"]) if (names.delete(name)) names.add(name);
+  }
+  return [...names];
+}
+
+function Row({ row, columns, selectedId }: { row: Value; columns: string[]; selectedId?: string }) {
+  const special = tagged(row);
+  const identity = special?.kind === "doc" && isBrowsable(special.identity) && special.identity;
+  return (
+    <tr class={identity && identity.key === selectedId ? "selected" : ""}>
+      {columns.map((name) => (
+        <td>
+          {identity && name === "id" ? (
+            <a class="value" href={documentLink(identity.collection, identity.key)}>
+              {identity.key}
+            </a>
+          ) : (
+            <Cell value={fieldsOf(row).get(name)} />
+          )}
+        </td>
+      ))}
+    </tr>
+  );
+}
+
+export function ValueTable(props: { label: string; rows: Value[]; selectedId?: string }) {
+  const [rowsMax, setRowsMax] = useState(ROWS_PER_STEP);
+  let rows = props.rows.slice(0, rowsMax);
+  if (!rows.every(isRecord)) rows = rows.map((row) => new Map([["value", row]]));
+  const names = columnsOf(rows);
+  const columns = names.slice(0, COLUMNS_MAX);
+  return (
+    <div class="scroll" tabIndex={0}>
+      <table aria-label={props.label}>
+        <thead>
+          <tr>
+            {columns.map((name) => (
+              <th title={name}>{name}</th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <Row row={row} columns={columns} selectedId={props.selectedId} />
+          ))}
+        </tbody>
+      </table>
+      {names.length > COLUMNS_MAX && (
+        <p class="table-note">
+          The table shows {COLUMNS_MAX} of {names.length} fields.
+        </p>
+      )}
+      {props.rows.length > rowsMax && (
+        <p class="table-note">
+          <Button onClick={() => setRowsMax(rowsMax + ROWS_PER_STEP)}>Show more rows</Button>
+        </p>
+      )}
+    </div>
+  );
+}

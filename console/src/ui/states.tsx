@@ -1,0 +1,68 @@
+// Notices, and the empty, loading and error states of a page.
+
+import type { ComponentChildren } from "preact";
+
+import { ApiError } from "../api/client";
+import { formatLine } from "../values/format";
+import { Button } from "./controls";
+import type { Loading } from "./hooks";
+import { Icon, type IconName } from "./Icon";
+
+export type Tone = "danger" | "warning" | "success" | "info" | "neutral";
+
+export function Notice({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+  return (
+    <div class={`notice ${tone}`} role={tone === "danger" ? "alert" : "status"}>
+      {children}
+    </div>
+  );
+}
+
+export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+function explain(error: Error): string {
+  if (!(error instanceof ApiError)) return error.message;
+  if (error.status === 401) {
+    return "The secret is not valid for this database, or the database does not exist.";
+  }
+  if (error.status === 403 || error.code === "permission_denied") {
+    return "Your secret does not have permission to do this.";
+  }
+  if (error.abort !== undefined) return `The query aborted with ${formatLine(error.abort)}`;
+  const failures = /^constraint failures:\n(( .*\n)+)/m.exec(error.summary)?.[1] ?? "";
+  return `${error.message}\n${failures}`.trim();
+}
+
+export function ErrorNotice({ error, onRetry }: { error?: Error; onRetry?: () => void }) {
+  if (!error) return null;
+  const text = explain(error);
+  return (
+    <Notice tone="danger">
+      {text.startsWith("error: ") ? <pre>{text}</pre> : <p>{text}</p>}
+      {onRetry && <Button onClick={onRetry}>Try again</Button>}
+    </Notice>
+  );
+}
+
+export function Empty(props: { icon: IconName; title: string; children?: ComponentChildren }) {
+  return (
+    <div class="empty">
+      <Icon name={props.icon} />
+      <strong>{props.title}</strong>
+      <div>{props.children}</div>
+    </div>
+  );
+}
+
+export function Spinner() {
+  return <div class="spinner" role="progressbar" aria-label="Loading" />;
+}
+
+/** Render the result of `useLoad`, or its error, or a spinner. */
+export function Loaded<T>(props: { state: Loading<T>; children: (data: T) => ComponentChildren }) {
+  const { data, error, reload } = props.state;
+  if (error) return <ErrorNotice error={error} onRetry={reload} />;
+  return data === undefined ? <Spinner /> : <>{props.children(data)}</>;
+}

@@ -1,0 +1,101 @@
+// Values as text: in FQL's notation, which keeps every type, and as plain JSON.
+//
+// `parse.ts` reads the FQL notation back. It differs from FQL in Long(1), NaN and Infinity, for
+// which FQL has no literals.
+
+import { tagged, type Identity, type Value } from "./value";
+
+const LINE_CHARACTERS_MAX = 64;
+const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]*$/;
+const LITERAL_WORDS = new Set(["null", "true", "false", "NaN", "Infinity"]);
+// "#{" would begin an interpolation. The others are invisible or change the direction of text.
+const ALSO_ESCAPED = /#(?=\{)|[\u007f-\u009f\u2000-\u200f\u2028-\u202f\u2060-\u206f\ufeff]/g;
+const CONSTRUCTORS = { time: "Time", date: "Date", bytes: "Bytes", stream: "EventSource" };
+
+interface Notation {
+  name(name: string): string;
+  leaf(value: Value): string;
+}
+
+export function quote(text: string): string {
+  const escape = (found: string) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return JSON.stringify(text).replace(ALSO_ESCAPED, escape);
+}
+
+export function fitsInInt(text: string): boolean {
+  return BigInt.asIntN(32, BigInt(text)) === BigInt(text);
+}
+
+export function moduleText(name: string): string {
+  return IDENTIFIER.test(name) && !LITERAL_WORDS.has(name) ? name : `Collection(${quote(name)})`;
+}
+
+function referenceText({ collection, by, key }: Identity): string {
+  return `${moduleText(collection)}.${by === "id" ? "byId" : "byName"}(${quote(key)})`;
+}
+
+const FQL: Notation = {
+  name: (name) => (IDENTIFIER.test(name) ? name : quote(name)),
+  leaf(value) {
+    const special = tagged(value);
+    if (!special) return typeof value === "string" ? quote(value) : String(value);
+    switch (special.kind) {
+      case "set":
+        return formatLine(special.page);
+      case "doc":
+      case "ref":
+        return referenceText(special.identity);
+      case "mod":
+        return moduleText(special.text);
+      case "long":
+        return fitsInInt(special.text) ? `Long(${special.text})` : special.text;
+      case "int":
+      case "double":
+        return special.text;
+      default:
+        return `${CONSTRUCTORS[special.kind]}(${quote(special.text)})`;
+    }
+  },
+};
+
+const JSON_NOTATION: Notation = {
+  name: (name) => JSON.stringify(name),
+  leaf(value) {
+    const special = tagged(value);
+    if (special && "identity" in special) {
+      const { collection, by, key } = special.identity;
+      return `{ "${by}": ${JSON.stringify(key)}, "coll": ${JSON.stringify(collection)} }`;
+    }
+    if (!special || !("text" in special)) return JSON.stringify(value);
+    const isNumber = ["int", "long", "double"].includes(special.kind) && /\d/.test(special.text);
+    return isNumber ? special.text : JSON.stringify(special.text);
+  },
+};
+
+/** `indent` is null for a single line. A nested document is written in full only in JSON. */
+function write(value: Value, notation: Notation, indent: string | null, isTop = false): string {
+  const special = tagged(value);
+  if (special?.kind === "set") value = special.page;
+  if (special?.kind === "doc" && notation === JSON_NOTATION) value = special.fields;
+  if (!Array.isArray(value) && !(value instanceof Map)) return notation.leaf(value);
+
+  const inner = indent === null ? null : `${indent}  `;
+  const parts = Array.isArray(value)
+    ? value.map((item) => write(item, notation, inner))
+    : [...value].map(([name, each]) => `${notation.name(name)}: ${write(each, notation, inner)}`);
+  const [open, close, space] = Array.isArray(value) ? ["[", "]", ""] : ["{", "}", " "];
+  if (parts.length === 0) return open + close;
+  const line = parts.join(", ");
+  const isShort = !isTop && line.length <= LINE_CHARACTERS_MAX && !line.includes("\n");
+  if (inner === null || isShort) return open + space + line + space + close;
+  return `${open}\n${inner}${parts.join(`,\n${inner}`)}\n${indent}${close}`;
+}
+
+export const formatFql = (value: Value) => write(value, FQL, "", true);
+export const formatLine = (value: Value) => write(value, FQL, null);
+export const formatJson = (value: Value) => write(value, JSON_NOTATION, "", true);
+
+/** Shorten an ISO 8601 time to whole seconds, as in "2025-03-01 12:00:00". */
+export function shortTime(text: string): string {
+  return text.replace("T", " ").replace(/(\.\d+)?Z$/, "");
+}
