@@ -109,7 +109,8 @@ def test_connection_errors_are_explained(endpoint):
         ("\\u", ["\\use"]),
     ],
 )
-def test_completion(endpoint, text, expected):
+def test_completion(endpoint, text, expected, monkeypatch):
+    monkeypatch.setattr("faunadb.cli.shell.session.ENVIRONMENT_TIMEOUT_S", TIMEOUT_S)
     with Session(Connection(endpoint, SECRET), "fql", 60) as session:
         found = FqlCompleter(session.environment).get_completions(Document(text), None)
         assert expected == [completion.text for completion in found]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from support.process.cluster import SECRET, cluster, wait_until
+from support.process.cluster import SECRET, TIMEOUT_S, cluster, wait_until
 
 pytestmark = pytest.mark.process
 PAGE = Path(__file__).parents[2] / "docs/how-to/slow-queries.md"
@@ -30,7 +30,7 @@ def test_forwarded_query_is_logged_once_and_without_values():
             'Collection.create({name: "PRIVATE"}); Set.sequence(0, 20000).fold(0, (a, b) => a + b)'
         )
         headers = {"authorization": f"Bearer {key}", "x-query-tags": "a=b", "traceparent": TRACE}
-        assert follower.query(text, headers=headers).status == 200
+        assert follower.query(text, TIMEOUT_S, headers).status == 200
 
         def tagged():
             return [e for member in members.members for e in entries(member) if "tags" in e]

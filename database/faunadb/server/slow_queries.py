@@ -5,6 +5,7 @@ evaluated. An entry has no values: the query appears as its shape, and an error 
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 
 import msgspec
@@ -43,6 +44,7 @@ class SlowQueryLog:
         self._write, self._database_of, self._now_s = write, database_of, now_s
         self._allowance, self._refilled_s = float(BURST_ENTRIES_MAX), now_s()
         self._suppressed = 0
+        self._pending: deque[tuple[SlowQuery, int]] = deque()  # with the count suppressed before it
 
     def add(self, query: SlowQuery) -> None:
         """Log `query`, or count it as suppressed. The member may be in the middle of an event."""
@@ -54,7 +56,16 @@ class SlowQueryLog:
             return
         self._allowance -= 1
         suppressed, self._suppressed = self._suppressed, 0
-        asyncio.get_running_loop().call_soon(self._log, query, suppressed)
+        self._pending.append((query, suppressed))
+        if len(self._pending) == 1:
+            asyncio.get_running_loop().call_soon(self._log_next)
+
+    def _log_next(self) -> None:
+        """Log one entry in each iteration of the event loop, so that a burst cannot stall it."""
+        query, suppressed = self._pending.popleft()
+        if self._pending:
+            asyncio.get_running_loop().call_soon(self._log_next)
+        self._log(query, suppressed)
 
     def _log(self, query: SlowQuery, suppressed: int) -> None:
         outcome = query.outcome

@@ -65,7 +65,9 @@ def log_all(*timed_outcomes):
         log = SlowQueryLog(entries.append, lambda _: "/shop", lambda: clock[0])
         for clock[0], outcome in timed_outcomes:
             log.add(SlowQuery(1.5, Caller(), b'{"query":"f(1)"}', outcome, "a=b", "PRIVATE"))
-        await asyncio.sleep(0)
+        for iterations in range(len(timed_outcomes) + 1):
+            assert len(entries) <= iterations
+            await asyncio.sleep(0)
 
     asyncio.run(run())
     return entries
