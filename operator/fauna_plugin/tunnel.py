@@ -83,33 +83,35 @@ class _Relay:
     async def serve(self, listener: socket.socket, stopped: asyncio.Event) -> None:
         """Relay the connections of `listener` until `stopped` is set."""
         tasks: set[asyncio.Task[None]] = set()
+        async with asyncio.TaskGroup() as group:
 
-        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            task = asyncio.create_task(self._relay(reader, writer))
-            tasks.add(task)
-            task.add_done_callback(tasks.discard)
-            task.add_done_callback(lambda _: writer.close())
+            def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                if stopped.is_set():
+                    writer.close()
+                    return
+                task = group.create_task(self._relay(reader, writer))
+                tasks.add(task)
+                task.add_done_callback(tasks.discard)
+                task.add_done_callback(lambda _: writer.close())
 
-        server = await asyncio.start_server(accept, sock=listener)
-        await stopped.wait()
-        server.close()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+            server = await asyncio.start_server(accept, sock=listener)
+            await stopped.wait()
+            server.close()
+            for task in tasks:
+                task.cancel()
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Copy in both directions until either side closes."""
         if (member := await self._connect()) is None:
             return
-        copies = [
-            asyncio.create_task(_copy(reader, member[1])),
-            asyncio.create_task(_copy(member[0], writer)),
-        ]
         try:
-            await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+            async with asyncio.TaskGroup() as group:
+                requests = group.create_task(_copy(reader, member[1]))
+                responses = group.create_task(_copy(member[0], writer))
+                requests.add_done_callback(lambda _: responses.cancel())
+                responses.add_done_callback(lambda _: requests.cancel())
         finally:
             member[1].transport.abort()
-            for copy in copies:
-                copy.cancel()
 
     async def _connect(self) -> _Streams | None:
         """Connect to a member, through a new port forward if necessary. None if that fails."""

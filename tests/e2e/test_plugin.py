@@ -65,7 +65,8 @@ def test_console_stays_at_its_address_while_members_are_replaced(terminal: Termi
             address = lines[0].split()[-1]
             code, secret = terminal.run(lines[3])
             assert 0 == code
-            assert "<html" in httpx.get(address, timeout=TIMEOUT_S, trust_env=False).text
+            page = httpx.get(address, timeout=TIMEOUT_S, trust_env=False).raise_for_status()
+            assert page.headers["content-type"].startswith("text/html")
 
             def all_reachable() -> bool:
                 try:

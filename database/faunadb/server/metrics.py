@@ -77,32 +77,7 @@ class _Collector:
         for outcome, count in http_state.imported_records.items():
             records.add_metric([outcome], float(count))
         yield records
-        yield _gauge("streams", "Open event streams.", http_state.streams.count)
-        yield _gauge(
-            "requests_in_flight",
-            "Requests accepted and not yet answered.",
-            http_state.requests_in_flight,
-        )
-        yield _counter(
-            "requests",
-            "Client requests received, including rejected ones.",
-            http_state.requests_total,
-        )
-        yield _counter(
-            "internal_errors",
-            "Requests that failed with HTTP status 500.",
-            http_state.internal_errors_total,
-        )
-        yield _histogram(
-            "request_duration",
-            "Time from receiving a complete request to starting its response.",
-            http_state.durations,
-        )
-        yield _counter(
-            "slow_queries",
-            "Queries that reached the slow-query threshold, including those that were not logged.",
-            http_state.queries.slow_total,
-        )
+        yield from _request_metrics(http_state)
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
             "db_size_bytes", "Size of the state file, including free pages.", disk.state_bytes
@@ -141,6 +116,35 @@ class _RootSecretCollector:
             "1 while the root secret file is unusable and the previous secrets remain in force.",
             bool(self._secrets.file_error),
         )
+
+
+def _request_metrics(http_state: ServerState) -> Iterator[Metric]:
+    yield _gauge("streams", "Open event streams.", http_state.streams.count)
+    yield _gauge(
+        "requests_in_flight",
+        "Requests accepted and not yet answered.",
+        http_state.requests_in_flight,
+    )
+    yield _counter(
+        "requests",
+        "Client requests received, including rejected ones.",
+        http_state.requests_total,
+    )
+    yield _counter(
+        "internal_errors",
+        "Requests that failed with HTTP status 500.",
+        http_state.internal_errors_total,
+    )
+    yield _histogram(
+        "request_duration",
+        "Time from receiving a complete request to starting its response.",
+        http_state.durations,
+    )
+    yield _counter(
+        "slow_queries",
+        "Queries that reached the slow-query threshold, including those that were not logged.",
+        http_state.queries.slow_total,
+    )
 
 
 def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
