@@ -135,7 +135,7 @@ class Receiver:
             self._files.remove(RECEIVING)
         self._snapshots.is_receiving = False
 
-    def add(self, offset: int, data: bytes) -> int:
+    def add(self, offset: int, data: bytes | memoryview) -> int:
         """Write a chunk and return the next offset. A duplicate chunk is ignored.
 
         Raises `Malformed` if the chunk does not match the manifest. After an OSError, the next
@@ -158,7 +158,7 @@ class Receiver:
                 raise
         return self._offset
 
-    def _write(self, file: File, data: bytes) -> None:
+    def _write(self, file: File, data: bytes | memoryview) -> None:
         write_paced(file, data, self._offset)
         if self._offset >= WRITEBACK_LAG_BYTES:
             file.drop_cache(CHUNK_BYTES, self._offset - WRITEBACK_LAG_BYTES)

@@ -166,7 +166,7 @@ def _copy(files: Files, chunks: Iterable[bytes], target: str) -> None:
         file.close()
 
 
-def write_paced(file: File, chunk: bytes, offset: int) -> None:
+def write_paced(file: File, chunk: bytes | memoryview, offset: int) -> None:
     """Write the next chunk of a large file, limiting unwritten data to `WRITEBACK_LAG_BYTES`."""
     file.pwrite(chunk, offset)
     file.begin_write_out(len(chunk), offset)

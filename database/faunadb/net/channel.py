@@ -1,12 +1,15 @@
 """An asyncio protocol that sends and receives frames on one peer connection.
 
-Frames that are queued in the same event loop iteration go out in a single write. The send queue is
-bounded and drops new frames when it is full, because Raft tolerates message loss.
+Frames that are queued in the same event loop iteration go out in a single write, unless they
+are large. The send queue is bounded and drops new frames when it is full, because Raft tolerates
+message loss.
 
 Note: a channel is never reopened. Once `closed` is set, it stays set.
 """
 
 import asyncio
+from collections.abc import Iterator
+from itertools import groupby
 from typing import Any, Protocol, cast
 
 from faunadb.errors import Malformed
@@ -17,6 +20,17 @@ from faunadb.net.frames import FRAME_BYTES_MAX, Frame, FrameReader, FrameType, e
 # must serve a read is notified by an urgent frame.
 COALESCE_DELAY_S = 0.005
 QUEUE_BYTES_MAX = 32 * 1024 * 1024  # enough for two messages of the maximum size
+PIECE_BYTES = 128 * 1024  # of a large frame; a piece stays in the CPU cache while it is encrypted
+
+
+def _pieces(parts: list[bytes]) -> Iterator[bytes | memoryview]:
+    """Yield the content of `parts`, with small parts joined and large ones split."""
+    for is_large, run in groupby(parts, lambda part: len(part) > PIECE_BYTES):
+        if is_large:
+            for view in map(memoryview, run):
+                yield from (view[at : at + PIECE_BYTES] for at in range(0, len(view), PIECE_BYTES))
+        elif joined := b"".join(run):
+            yield joined
 
 
 class ChannelHandler(Protocol):
@@ -59,16 +73,17 @@ class Channel(asyncio.Protocol):
         """Accept frames up to the full size limit. Call this once the peer is authenticated."""
         self._reader.body_bytes_max = FRAME_BYTES_MAX
 
-    def send(self, kind: FrameType, body: bytes, *, urgent: bool = True) -> bool:
+    def send(self, kind: FrameType, body: bytes, rest: bytes = b"", *, urgent: bool = True) -> bool:
         """Queue a frame, and return False if it was dropped. Frames are sent in call order.
 
-        A non-urgent frame is sent with the next urgent one, or after `COALESCE_DELAY_S`.
+        A non-urgent frame is sent with the next urgent one, or after `COALESCE_DELAY_S`. `rest`
+        continues `body`, and is not copied if it is large.
         """
-        if self.closed or self._out_bytes + len(body) > QUEUE_BYTES_MAX:
+        if self.closed or self._out_bytes + len(body) + len(rest) > QUEUE_BYTES_MAX:
             return False
-        frame = encode_frame(kind, body)
-        self._out.append(frame)
-        self._out_bytes += len(frame)
+        frame = encode_frame(kind, body, rest)
+        self._out += frame, rest
+        self._out_bytes += len(frame) + len(rest)
         if self._paused or self._scheduled:
             return True
         if urgent:
@@ -102,8 +117,14 @@ class Channel(asyncio.Protocol):
             self._coalesce_timer = None
         if self._transport is None or self.closed or self._paused or not self._out:
             return
-        frames, self._out, self._out_bytes = self._out, [], 0
-        self._transport.write(b"".join(frames))
+        parts, is_small = self._out, self._out_bytes <= PIECE_BYTES
+        self._out, self._out_bytes = [], 0
+        if is_small:
+            self._transport.write(b"".join(parts))
+            return
+        for piece in _pieces(parts):
+            if not self._transport.is_closing():
+                self._transport.write(piece)
 
     # ------------------------------------------------------------ asyncio
 

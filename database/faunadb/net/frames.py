@@ -53,41 +53,59 @@ class Frame(msgspec.Struct, frozen=True, gc=False):
     body: bytes
 
 
-def encode_frame(kind: FrameType, body: bytes) -> bytes:
-    """Encode one frame. `body` must not exceed `FRAME_BYTES_MAX`."""
-    assert len(body) <= FRAME_BYTES_MAX
-    return _HEADER.pack(len(body), crc32c(body, kind), kind) + body
+def encode_frame(kind: FrameType, body: bytes, rest: bytes = b"") -> bytes:
+    """Encode one frame, whose body must not exceed `FRAME_BYTES_MAX`.
+
+    `rest` continues `body`. It is not copied into the result, so the caller must send it next.
+    """
+    length, crc = len(body) + len(rest), crc32c(body, kind)
+    assert length <= FRAME_BYTES_MAX
+    return _HEADER.pack(length, crc32c(rest, crc) if rest else crc, kind) + body
 
 
 class FrameReader:
-    """Splits a byte stream into frames. It cannot be used again after it raises `Malformed`."""
+    """Splits a byte stream into frames. It cannot be used again after it raises `Malformed`.
+
+    Each body is copied once, however many reads it spans.
+    """
 
     def __init__(self) -> None:
-        self._buffer = bytearray()
         self.body_bytes_max = HELLO_BYTES_MAX  # raised after the handshake
+        self._partial_header = b""
+        self._crc = self._kind = self._missing_bytes = 0  # of the frame whose body is incomplete
+        self._parts: list[bytes | memoryview] = []  # of that body
 
     def feed(self, data: bytes) -> list[Frame]:
         """Buffer `data` and return the frames that are now complete."""
-        self._buffer += data
         frames: list[Frame] = []
-        offset, size = 0, len(self._buffer)
-        while offset + _HEADER.size <= size:
-            length, crc, kind = _HEADER.unpack_from(self._buffer, offset)
+        offset = self._missing_bytes
+        if len(data) < offset:
+            self._parts.append(data)
+            self._missing_bytes -= len(data)
+            return frames
+        if offset:
+            frames.append(self._verified(b"".join([*self._parts, memoryview(data)[:offset]])))
+            self._parts, self._missing_bytes = [], 0
+        data = self._partial_header + data
+        while (start := offset + _HEADER.size) <= len(data):
+            length, self._crc, self._kind = _HEADER.unpack_from(data, offset)
             if length > self.body_bytes_max:
                 raise Malformed(
                     f"frame of {length} bytes exceeds the limit of {self.body_bytes_max}"
                 )
-            end = offset + _HEADER.size + length
-            if end > size:
-                break
-            body = bytes(memoryview(self._buffer)[offset + _HEADER.size : end])
-            frame_type = _FRAME_TYPES.get(kind)
-            if frame_type is None or crc32c(body, kind) != crc:
-                raise Malformed("frame has an unknown type or a bad checksum")
-            frames.append(Frame(frame_type, body))
-            offset = end
-        del self._buffer[:offset]
+            offset = start + length
+            if offset > len(data):
+                self._parts, self._missing_bytes = [memoryview(data)[start:]], offset - len(data)
+            else:
+                frames.append(self._verified(data[start:offset]))
+        self._partial_header = data[offset:]
         return frames
+
+    def _verified(self, body: bytes) -> Frame:
+        frame_type = _FRAME_TYPES.get(self._kind)
+        if frame_type is None or crc32c(body, self._kind) != self._crc:
+            raise Malformed("frame has an unknown type or a bad checksum")
+        return Frame(frame_type, body)
 
 
 class ConnectionPurpose(StrEnum):
@@ -275,8 +293,8 @@ def encode_chunk(offset: int, data: bytes = b"") -> bytes:
     return _OFFSET.pack(offset) + data
 
 
-def decode_chunk(body: bytes) -> tuple[int, bytes]:
+def decode_chunk(body: bytes) -> tuple[int, memoryview]:
     """Decode the result of `encode_chunk` as (offset, data). Raises `Malformed`."""
     if len(body) < _OFFSET.size:
         raise Malformed("snapshot frame is too short to contain an offset")
-    return _OFFSET.unpack_from(body)[0], body[_OFFSET.size :]
+    return _OFFSET.unpack_from(body)[0], memoryview(body)[_OFFSET.size :]

@@ -51,7 +51,7 @@ class ChunkSink(Protocol):
         """Start or resume a transfer, and return the offset of the first chunk needed."""
         ...
 
-    async def add(self, offset: int, data: bytes) -> int:
+    async def add(self, offset: int, data: memoryview) -> int:
         """Store a chunk and return the offset of the next one.
 
         Up to `WINDOW_CHUNKS` calls overlap. They must take effect and return in call order.
@@ -100,7 +100,7 @@ async def send(
         if offset < source.data_bytes and len(in_flight) < window:
             await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # also yields between chunks
             data = await source.chunk(offset)
-            channel.send(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset, data))
+            channel.send(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset), data)
             in_flight.append(offset)
             offset += len(data)
             next_send_s = max(next_send_s + len(data) / bytes_per_s, loop.time())
@@ -133,7 +133,7 @@ async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink:
     channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset, bytes((WINDOW_CHUNKS,))))
     window = asyncio.Semaphore(WINDOW_CHUNKS)
 
-    async def store(offset: int, data: bytes) -> None:
+    async def store(offset: int, data: memoryview) -> None:
         channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(await sink.add(offset, data)))
         window.release()
 
@@ -147,7 +147,7 @@ async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink:
     return await sink.finish()
 
 
-async def _next_ack(frames: FrameQueue) -> tuple[int, bytes]:
+async def _next_ack(frames: FrameQueue) -> tuple[int, memoryview]:
     frame = await frames.next(STEP_TIMEOUT_S)
     if frame.kind is not FrameType.SNAPSHOT_ACK:
         raise ConnectionError(f"expected SNAPSHOT_ACK, got {frame.kind.name}")

@@ -99,7 +99,7 @@ class IncomingSnapshots:
             self._executor, self._receiver.begin, manifest_block, digest
         )
 
-    async def add(self, offset: int, data: bytes) -> int:
+    async def add(self, offset: int, data: memoryview) -> int:
         self._postpone_expiry()
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._executor, self._receiver.add, offset, data)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Coroutine
 
-from faunadb.net.channel import COALESCE_DELAY_S, Channel
+from faunadb.net.channel import COALESCE_DELAY_S, PIECE_BYTES, Channel
 from faunadb.net.frames import Frame, FrameType, encode_frame
 
 DEFERRED, URGENT = (
@@ -28,6 +28,9 @@ class RecordingTransport(asyncio.Transport):
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         self.writes.append(bytes(data))
+
+    def is_closing(self) -> bool:
+        return False
 
 
 class NullOwner:
@@ -108,6 +111,22 @@ def test_non_urgent_frame_is_sent_alone_after_a_delay() -> None:
         loop.now_s += 2 * COALESCE_DELAY_S
         await run_loop_iterations()
         assert [DEFERRED, DEFERRED + URGENT] == transport.writes
+
+    run(scenario())
+
+
+def test_large_frame_is_written_in_pieces_between_its_neighbours() -> None:
+    async def scenario() -> None:
+        channel, transport = open_channel()
+        data = bytes(range(251)) * (PIECE_BYTES // 100)
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        channel.send(FrameType.SNAPSHOT_CHUNK, b"offset", data)
+        channel.send(FrameType.MESSAGE, b"entries")
+        await run_loop_iterations()
+
+        large = encode_frame(FrameType.SNAPSHOT_CHUNK, b"offset" + data)
+        assert DEFERRED + large + URGENT == b"".join(transport.writes)
+        assert (5, PIECE_BYTES) == (len(transport.writes), max(map(len, transport.writes)))
 
     run(scenario())
 

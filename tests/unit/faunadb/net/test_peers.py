@@ -380,7 +380,7 @@ class MemorySink:
         assert (1, b"d" * 32, b"manifest") == (sender, digest, manifest_block)
         return len(self.data)
 
-    async def add(self, offset: int, data: bytes) -> int:
+    async def add(self, offset: int, data: memoryview) -> int:
         if self.fail_at is not None and offset >= self.fail_at:
             raise Malformed("the chunk does not match the manifest")
         assert len(self.data) == offset
@@ -431,7 +431,7 @@ class BlockedSink(MemorySink):
         self.receiving, self.unblocked = asyncio.Event(), asyncio.Event()
         self.calls = 0
 
-    async def add(self, offset: int, data: bytes) -> int:
+    async def add(self, offset: int, data: memoryview) -> int:
         self.calls += 1
         self.receiving.set()
         await self.unblocked.wait()
@@ -493,7 +493,7 @@ async def test_sender_follows_the_offset_of_the_receiver(
     class FixedOffsetSink(MemorySink):
         """A sink that already has `received_bytes`. With 0, it never makes progress."""
 
-        async def add(self, offset: int, data: bytes) -> int:
+        async def add(self, offset: int, data: memoryview) -> int:
             return received_bytes and max(received_bytes, offset + len(data))
 
     source = MemorySource(bytes(20_000))
