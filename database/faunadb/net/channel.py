@@ -27,7 +27,8 @@ def _pieces(parts: list[bytes]) -> Iterator[bytes | memoryview]:
     """Yield the content of `parts`, with small parts joined and large ones split."""
     for is_large, run in groupby(parts, lambda part: len(part) > PIECE_BYTES):
         if is_large:
-            for view in map(memoryview, run):
+            for part in run:
+                view = memoryview(part)
                 yield from (view[at : at + PIECE_BYTES] for at in range(0, len(view), PIECE_BYTES))
         elif joined := b"".join(run):
             yield joined
