@@ -122,6 +122,7 @@ def count_calls(run: Callable[[], None]) -> Counter[str]:
 
 
 def report(store: EngineStore, options: argparse.Namespace) -> None:
+    store.now_us += 123_456  # Real timestamps have microseconds, which take longer to format.
     for query in SCHEMA:
         store.data(query)
     callers = {"root": Caller()} | {
