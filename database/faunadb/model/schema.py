@@ -257,7 +257,7 @@ EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})
 # ---------------------------------------------------------------- documents and index entries
 
 
-class Document(msgspec.Struct, frozen=True):
+class Document(msgspec.Struct, frozen=True, gc=False):
     """A live document version. `ts` is in microseconds, or None if the current query wrote it.
 
     `original_ts` is set for an imported version, and is the time of the last write in the database

@@ -76,14 +76,14 @@ def argument_types(shapes: ArgumentShapes) -> ArgumentTypes:
 
 
 def _shapes(values: Iterable[Any], depth: int) -> tuple[Hashable, ...]:
-    shapes: list[Hashable] = []
+    shapes: list[Any] = []
     for value in values:
         kind = type(value)
         shapes.append(kind if kind in _SCALARS else _shape(value, depth))
     return tuple(shapes)
 
 
-def _shape(value: Any, depth: int) -> Hashable:
+def _shape(value: Any, depth: int) -> Any:
     """Return the Python type of a scalar, a tuple for a container, or else the FQL type."""
     kind = type(value)
     if kind is dict or kind is list:

@@ -10,7 +10,7 @@ import msgspec
 from faunadb.model.values import Time
 
 
-class DocumentResult(msgspec.Struct, frozen=True):
+class DocumentResult(msgspec.Struct, frozen=True, gc=False):
     """A document with its fields. Named definitions have `name`, and all others have `id`."""
 
     coll: str
