@@ -185,6 +185,7 @@ def metrics() -> Iterator[str]:
     yield "## Member metrics"
     member_labels: dict[str, tuple[str, ...]] = {
         "faunadb_authentication_failures": ("kind",),
+        "faunadb_cache_lookups": ("cache", "result"),
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
         "faunadb_database_storage_bytes": ("database",),
     }
