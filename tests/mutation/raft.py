@@ -259,8 +259,8 @@ MUTATIONS = (
     Mutation(
         name="leader does not probe a follower that lost its log",
         file="raft/leader.py",
-        old="if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE:",
-        new="if not send_entries(s, peer) and False:",
+        old="peer.state is ProgressState.REPLICATE and is_first_in_tick:",
+        new="False:",
         test=f"{TESTS}/test_scripts.py::test_script[growing]",
     ),
     Mutation(
