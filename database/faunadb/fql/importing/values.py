@@ -81,6 +81,14 @@ def parse_id(value: object) -> int | None:
     return value if type(value) is int and 0 <= value <= LONG_MAX else None
 
 
+def _referenced_id(value: object) -> int | None:
+    """Return the ID in a reference, which unlike that of a document can be negative."""
+    if type(value) is str and value[:1] == "-":
+        doc_id: Any = _parsed("@long", value)
+        return None if doc_id is None else int(doc_id)
+    return parse_id(value)
+
+
 class Expected:
     """A field type, indexed by the kinds of value that it admits."""
 
@@ -182,7 +190,7 @@ class ValueDecoder:
                 return Ref(system, found)
             self.notes.append((NoteKind.MISSING_DEFINITION, path))
             return {"name": name, "coll": coll}
-        doc_id = parse_id(content.get("id"))
+        doc_id = _referenced_id(content.get("id"))
         if doc_id is None or system in NAMED_COLLECTIONS:
             raise InvalidRecord(f"`{path}`: the reference has no valid ID or name")
         if (shape := self._collections.get(coll)) is not None:

@@ -54,7 +54,8 @@ leaves = st.one_of(
     scalars,
     st.integers(-(10**20), 10**21).map(Time),
     st.integers(-(10**8), 10**8).map(Date),
-    st.builds(Ref, st.sampled_from([SystemCollection.KEY.value, 1027, 5000]), st.integers(0, 9)),
+    st.builds(Ref, st.sampled_from([SystemCollection.KEY.value, 1027, 5000]), st.integers(-2, 9)),
+    st.just(Ref(SystemCollection.COLLECTION.value, 1024)),  # a definition
 )
 values = st.recursive(
     leaves,
