@@ -36,7 +36,7 @@ MUTATIONS = (
         file="raft/leader.py",
         old=QUORUM_INDEX,
         new="index = joint_value(s.membership.voters, (), reached)",
-        test=f"{TESTS}/test_chaos.py::test_random_faults[3]",
+        test=f"{TESTS}/test_changes.py::test_joint_commit_needs_the_outgoing_voters",
     ),
     Mutation(
         name="leader outside the configuration counts itself",

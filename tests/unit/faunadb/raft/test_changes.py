@@ -115,6 +115,22 @@ def test_leader_outside_configuration_does_not_count_itself() -> None:
     assert core(cluster, 1).commit == 2
 
 
+def test_joint_commit_needs_the_outgoing_voters() -> None:
+    """Members 1 and 4 are a majority of {1, 2, 4}, but not of the outgoing {1, 2, 3}."""
+    cluster = cluster_with_leader(3, learners=(4,))
+    cluster.tick_all(2)
+    cluster.run_until_idle()
+    before = core(cluster, 1).commit
+    cluster.isolate(2)
+    cluster.isolate(3)
+
+    cluster.step(1, change_request(cluster, ChangeOp.SWAP, 4, 3))
+    cluster.run_until_idle()
+
+    assert before + 1 == core(cluster, 1).synced == core(cluster, 4).synced
+    assert before == core(cluster, 1).commit
+
+
 def test_next_leader_leaves_joint_configuration() -> None:
     """Any leader leaves a committed joint configuration automatically (safety rule 24)."""
     cluster = cluster_with_leader(3, learners=(4,))
