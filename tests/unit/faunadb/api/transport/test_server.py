@@ -357,8 +357,8 @@ def test_closing_connection_with_little_unread_output_is_dropped() -> None:
 
         wait_until(lambda: server.http_server.state.connections == 0)
 
+        wait_until(lambda: server.http_server.state.unsent_bytes == 0)
         assert 1 == len(server.database.queries)
-        assert 0 == server.http_server.state.unsent_bytes
 
 
 def test_clients_that_do_not_read_share_one_limit() -> None:
