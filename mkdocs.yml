@@ -85,6 +85,7 @@ nav:
           - how-to/limit-tenants.md
           - how-to/streams.md
           - how-to/bulk-changes.md
+          - how-to/import.md
           - how-to/export.md
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
@@ -125,6 +126,7 @@ nav:
       - reference/python-client.md
       - reference/metrics.md
       - reference/cluster-status.md
+      - reference/import-api.md
       - reference/admin-api.md
       - reference/storage-formats.md
       - reference/glossary.md

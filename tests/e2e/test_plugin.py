@@ -11,6 +11,7 @@ from devcluster.commands import wait_for
 from devcluster.paths import REPOSITORY
 from support.e2e.members import Members
 from support.e2e.terminal import TIMEOUT_S, Terminal
+from support.importing import TS, tagged, write_export
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -45,6 +46,23 @@ def test_status_and_shell_reflect_the_cluster(terminal: Terminal) -> None:
     assert (0, "2\n") == terminal.run("kubectl fauna -n shop shell orders -c '1 + 1'")
     code, output = terminal.run("kubectl fauna -n shop status nobody")
     assert (1, True) == (code, 'faunaclusters.fauna.dev "nobody" not found' in output)
+
+
+def test_export_is_imported_through_a_port_forward(terminal: Terminal, tmp_path: Path) -> None:
+    """A second run resumes the finished import, and writes nothing twice."""
+    notes = [tagged("ImportedNote", number) for number in range(2500)]
+    export = write_export(
+        tmp_path / "export", {"ImportedNote": notes}, "collection ImportedNote {}"
+    )
+    shell = "kubectl fauna -n shop shell orders -c"
+
+    for earlier in (False, True):
+        code, output = terminal.run(f"kubectl fauna -n shop import orders {export}")
+        assert (0, True) == (code, "Imported 2,500 documents" in output)
+        assert not earlier or "An earlier attempt had written 2,500" in output
+
+    assert TS in terminal.run(f"{shell} 'ImportedNote.byId(2499)!.ts'")[1]
+    assert 0 == terminal.run(f"{shell} 'ImportedNote.definition.delete()'")[0]
 
 
 def test_transfer_leader_changes_the_leader(terminal: Terminal) -> None:

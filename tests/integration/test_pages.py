@@ -218,6 +218,15 @@ def test_demo_tutorial(tmp_path: Path) -> None:
     assert '"data":61' in output
 
 
+def test_import_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/import.md", tmp_path)
+
+    assert "would import 2 documents and 1 schema items" in output
+    assert "Imported 2 documents and 1 schema items" in output
+    assert '{"data":true' in output
+    assert '{"name":"saw","price":19.5,"zip":"01234"}' in output
+
+
 def test_export_guide(tmp_path: Path) -> None:
     output = run_page("how-to/export.md", tmp_path)
 

@@ -10,6 +10,7 @@ invalid.
 """
 
 import re
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
 from faunadb.model.values import Date, Time
@@ -28,6 +29,9 @@ _TIME = re.compile(
     r"(?:([Zz])|([+-])(\d\d):?(\d\d)(?::(\d\d))?)",
     re.ASCII,
 )
+# The form that drivers and exports use, which `datetime` parses several times faster.
+_USUAL_TIME = re.compile(r"\d{4}-\d\d-\d\dT[012]\d:\d\d:\d\d(?:\.\d{1,6})?(?:Z|\+00:00)", re.ASCII)
+_UNIX_EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)
 
 
 def date_to_days(year: int, month: int, day: int) -> int:
@@ -117,6 +121,11 @@ def parse_time(text: str) -> Time | None:
     A day from 29 to 31 that the month does not have becomes the month's last day. 24:00 is 00:00 on
     the next day.
     """
+    if _USUAL_TIME.fullmatch(text):
+        try:
+            return Time((datetime.fromisoformat(text) - _UNIX_EPOCH) // _MICROSECOND * 1000)
+        except ValueError:
+            pass  # It may be invalid, or one of the cases above.
     match = _TIME.fullmatch(text)
     if match is None:
         return None

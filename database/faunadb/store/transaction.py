@@ -413,15 +413,20 @@ class QueryView:
 
         See safety rule 27 in `docs/internals/safety.md`.
         """
-        buffer = self._buffer
-        end = keys.collection_prefix(buffer.scope, coll + 1)
         while True:
-            doc_id = self._generate_id(buffer.ts)
-            prefix = keys.document_prefix(buffer.scope, coll, doc_id)
-            if buffer.is_unused(prefix, end):
-                # Record the absence, so that the write that follows skips a second lookup.
-                self._written[prefix] = WrittenDocument(None)
+            doc_id = self._generate_id(self._buffer.ts)
+            if self.is_unused(coll, doc_id):
                 return doc_id
+
+    def is_unused(self, coll: int, doc_id: int) -> bool:
+        """Return True if no version of any age has this ID. Ascending IDs share one lookup."""
+        buffer = self._buffer
+        prefix = keys.document_prefix(buffer.scope, coll, doc_id)
+        if not buffer.is_unused(prefix, keys.collection_prefix(buffer.scope, coll + 1)):
+            return False
+        # Record the absence, so that the write that follows skips a second lookup.
+        self._written[prefix] = WrittenDocument(None)
+        return True
 
     def _begin_write(self, coll: CollectionDefinition, prefix: bytes) -> WrittenDocument:
         state = self._written.get(prefix)

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 import click
 
@@ -187,7 +187,7 @@ class Progress:
         self._report, self._total_bytes, self._done_bytes = report, max(total_bytes, 1), 0
         self._next_line_s = time.monotonic()
         self._is_terminal = sys.stderr.isatty()
-        self._bar = resources.enter_context(
+        self._bar: Any = resources.enter_context(
             click.progressbar(
                 length=self._total_bytes,
                 label="Importing",

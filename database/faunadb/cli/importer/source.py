@@ -21,6 +21,7 @@ from faunadb.cli.importer.files import DAMAGE, SourceFile
 from faunadb.cli.importer.splitting import guess_columns, split_records
 from faunadb.fql.importing.messages import CREDENTIALS, Origin
 from faunadb.fql.importing.records import exported_collection
+from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.node.query.export_request import INCOMPLETE_FILE
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
@@ -142,7 +143,7 @@ def _stem(file: SourceFile) -> str:
 def _folder_collection(file: SourceFile) -> str | None:
     match file.name.split("/"):
         case [*_, "collections", name, _] if file.suffix in _JSON_SUFFIXES:
-            return name
+            return CREDENTIALS if name == "Credentials" else name
     return None
 
 
@@ -160,7 +161,8 @@ def _sniffed_collection(file: SourceFile) -> str | None:
                 if name := exported_collection(msgspec.json.decode(line.text)):
                     return name
     is_numbered = _FILE_NUMBER.search(_stem(file)) is not None
-    return _FILE_NUMBER.sub("", _stem(file)) if is_numbered or not count else None
+    name = _FILE_NUMBER.sub("", _stem(file))
+    return name if (is_numbered or not count) and is_legacy_name(name) else None
 
 
 def _manifest(file: SourceFile) -> dict[str, Any] | None:

@@ -26,6 +26,13 @@ def identity_exists(rt: Runtime, identity: Value) -> bool:
     return rt.view.get(identity.coll, identity.id) is not None
 
 
+def has_secrets(rt: Runtime) -> bool:
+    """Return whether the database had any token or credential when the query first asked."""
+    if rt.has_secrets is None:
+        rt.has_secrets = not (rt.view.is_empty(TOKENS.id) and rt.view.is_empty(CREDENTIALS.id))
+    return rt.has_secrets
+
+
 def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: bool = False) -> None:
     """Delete the tokens and the credential of a document, regardless of the caller's privileges.
 
@@ -33,9 +40,7 @@ def delete_secrets(rt: Runtime, identity: Ref, *, is_new: bool, is_imported: boo
     already created for it. `is_imported` also keeps a credential that was imported before it.
     """
     view = rt.view
-    if rt.has_secrets is None:
-        rt.has_secrets = not (view.is_empty(TOKENS.id) and view.is_empty(CREDENTIALS.id))
-    if not rt.has_secrets and not rt.redefined:
+    if not has_secrets(rt) and not rt.redefined:
         return
     for secrets in (TOKENS, CREDENTIALS):
         (index,) = secrets.indexes

@@ -18,7 +18,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.documents import writes
-from faunadb.fql.documents.identities import delete_secrets
+from faunadb.fql.documents.identities import delete_secrets, has_secrets
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     BatchImport,
@@ -52,6 +52,10 @@ class ImportView(View, Protocol):
         self, coll: CollectionDefinition, document: Document, *, enforce_unique: bool
     ) -> None:
         """Write a document like `put`, with its `original_ts`."""
+        ...
+
+    def is_unused(self, coll: int, doc_id: int) -> bool:
+        """Return True if no version of any age has this ID. Ascending IDs share one lookup."""
         ...
 
     def discard_write(self, coll: int, doc_id: int) -> None:
@@ -123,6 +127,8 @@ class _BatchWriter:
     ) -> None:
         self._rt, self._view, self._definition, self._result = rt, view, definition, result
         self._is_credential = definition is schema.CREDENTIALS
+        # Asked after a write, this would make the view keep its writes sorted.
+        self._may_have_secrets = not self._is_credential and has_secrets(rt)
         shapes = collection_shapes(rt.schema.collections.values())
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
@@ -142,7 +148,7 @@ class _BatchWriter:
             result.expired += 1
             self.notes.add(NoteKind.EXPIRED)
             return
-        if record.id is not None and (existing := view.get(coll, record.id)) is not None:
+        if record.id is not None and (existing := self._find(record.id)) is not None:
             _require_same(existing, record)
             result.existing += 1
             return
@@ -153,7 +159,7 @@ class _BatchWriter:
             view.discard_write(coll, doc_id)
             self._rt.epoch += 1
             raise InvalidRecord(_reason(error)) from None
-        if record.id is not None and not self._is_credential:
+        if record.id is not None and self._may_have_secrets:
             delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=True)
         result.imported += 1
         if ttl is not None:
@@ -162,6 +168,10 @@ class _BatchWriter:
             result.first_expiry_us = min(expiry_us, result.first_expiry_us or expiry_us)
         for kind, subject in self.decoder.values.notes:
             self.notes.add(kind, subject)
+
+    def _find(self, doc_id: int) -> Document | None:
+        coll = self._definition.id
+        return None if self._view.is_unused(coll, doc_id) else self._view.get(coll, doc_id)
 
     def _put_exported(self, doc_id: int, record: Record) -> Time | None:
         definition = self._definition

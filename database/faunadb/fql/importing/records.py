@@ -120,8 +120,9 @@ class RecordDecoder:
         doc_id = parse_id(json.pop("id", None))
         if doc_id is None:
             raise InvalidRecord("`id` is missing or is not a document ID")
-        ts, ttl = _metadata_time(json, "ts"), _metadata_time(json, "ttl")
-        if ts is not None and not LONG_MIN <= ts.micros <= LONG_MAX:
+        ts_us = None if (ts := _metadata_time(json, "ts")) is None else ts.micros
+        ttl = _metadata_time(json, "ttl") if "ttl" in json else None
+        if ts_us is not None and not LONG_MIN <= ts_us <= LONG_MAX:
             raise InvalidRecord("`ts` is out of range")
         if self._shape.computed and (self.values.is_script or self._batch.origin != "snapshot"):
             self._drop_computed(json)
@@ -134,7 +135,7 @@ class RecordDecoder:
         if self._members and not admits(self._type, fields):
             wrong = self._wrong_fields(fields)
             self.values.notes += [(NoteKind.WRONG_TYPE, f".{name}") for name in wrong]
-        return Record(doc_id, fields, ttl, None if ts is None else ts.micros, is_exported=True)
+        return Record(doc_id, fields, ttl, ts_us, is_exported=True)
 
     def _untagged(self, json: dict[str, Any]) -> Fields:
         return self.values.untagged_fields(json, self._members, UNDECLARED, "")
@@ -228,7 +229,7 @@ def _metadata_time(json: dict[str, Any], name: str) -> Time | None:
     value = json.pop(name, None)
     if value is None or value == "":
         return None
-    text = value.get("@time", value.get("isoString")) if type(value) is dict else value
+    text = (value.get("@time") or value.get("isoString")) if type(value) is dict else value
     time = parse_time(text) if type(text) is str else None
     if time is None:
         raise InvalidRecord(f"`{name}` is not a time such as 2024-01-31T12:00:00Z")

@@ -116,7 +116,7 @@ class Expected:
                 self.arrays.append((field_type, [*map(Expected, items)]))
             case ObjectOf(fields=fields, rest=rest):
                 members = {name: Expected(member) for name, member in fields.items()}
-                self.objects.append((field_type, members, rest and Expected(rest)))
+                self.objects.append((field_type, members, None if rest is None else Expected(rest)))
             case OneOf(members=parts) | AllOf(members=parts):
                 for part in parts:
                     self._add(part)
@@ -166,11 +166,14 @@ class ValueDecoder:
         return _number(json)
 
     def tagged_fields(self, json: dict[str, Any], path: str) -> dict[str, Value]:
-        return {
-            key: item if type(item) is str else self.tagged(item, f"{path}.{key}")
-            for key, item in json.items()
-            if item is not None
-        }
+        """Decode the fields of an object, which is modified."""
+        has_nulls = False
+        for key, item in json.items():
+            if item is None:
+                has_nulls = True
+            elif type(item) is not str:
+                json[key] = self.tagged(item, f"{path}.{key}")
+        return {key: item for key, item in json.items() if item is not None} if has_nulls else json
 
     def _tagged_container(self, tag: str, content: Any, path: str) -> Value:
         match tag, content:

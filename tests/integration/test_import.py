@@ -1,0 +1,144 @@
+"""`faunadb import` as a process, against a cluster of three members."""
+
+import gzip
+import json
+import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from faunadb.backup.object_store import open_store
+from support.importing import BCRYPT_HASH, PASSWORD, TS, ref, tagged, write_export
+from support.process.cluster import (
+    DIE_WITH_PARENT,
+    PROGRAM,
+    SECRET,
+    TIMEOUT_S,
+    Cluster,
+    MemberProcess,
+    wait_until,
+)
+from support.s3 import s3_server
+
+pytestmark = pytest.mark.process
+ROWS = 8_000
+
+
+@contextmanager
+def importing(member: MemberProcess, folder: Path, *arguments: str) -> Iterator[subprocess.Popen]:
+    """Start an import whose output goes to the file `output`, and kill it at the end."""
+    connection = "--endpoint", member.address.endpoint, "--secret", SECRET
+    command = [*DIE_WITH_PARENT, *PROGRAM, "import", *arguments, *connection]
+    with (
+        (folder / "output").open("w") as output,
+        subprocess.Popen(command, cwd=folder, stdout=output, stderr=output) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def finish(process: subprocess.Popen, folder: Path, status: int = 0) -> str:
+    found = process.wait(5 * TIMEOUT_S)
+    output = (folder / "output").read_text()
+    assert status == found, output
+    return output
+
+
+def run_import(member: MemberProcess, folder: Path, *arguments: str, status: int = 0) -> str:
+    with importing(member, folder, *arguments) as process:
+        return finish(process, folder, status)
+
+
+def wait_for_first_batch(folder: Path) -> None:
+    wait_until(lambda: "Importing" in (folder / "output").read_text(), "the first batch")
+
+
+def query(member: MemberProcess, database: str, text: str):
+    headers = {"authorization": f"Bearer {SECRET}:{database}:admin"}
+    return member.query(text, TIMEOUT_S, headers).data
+
+
+def test_export_is_replicated_and_audited_and_its_users_log_in(
+    shared_cluster: Cluster, tmp_path: Path
+) -> None:
+    follower, other = shared_cluster.followers()
+    assert follower.query("Database.create({name: 'shop', typechecked: true}).name").data
+    export = {
+        "Member": [tagged("Member", n, email=f"{n // 2}@example.com") for n in range(3)],
+        "Credential": [
+            tagged("Credential", 7, document=ref("Member", 1), hashed_password=BCRYPT_HASH)
+        ],
+    }
+    schema = "collection Member { unique [.email] }\nfunction old() { Missing.all() }"
+    write_export(tmp_path, export, schema)
+
+    output = run_import(follower, tmp_path, ".", "--database", "shop")
+
+    assert "Imported 4 documents and 2 schema items" in output
+    assert "1 duplicate" in output
+    login = f"Credential.byDocument(Member('1'))!.login('{PASSWORD}').document.ts"
+    assert TS == query(other, "shop", login)
+
+    def audit_lines() -> list[str]:
+        lines = "".join(member.log.read_text() for member in shared_cluster.members).splitlines()
+        return [line for line in lines if "import_batch.create" in line and "Credential" in line]
+
+    assert "/shop" in wait_until(audit_lines, "the audit entry")[0]
+
+
+def test_export_is_read_from_an_object_store(shared_cluster: Cluster, tmp_path: Path) -> None:
+    """The uncompressed file takes several range requests."""
+    member = shared_cluster[1]
+    assert member.query("Database.create({name: 'stored'})").data
+    lines = [json.dumps(tagged("A", n, text="x" * 50_000)).encode() for n in range(101)]
+    with s3_server(tmp_path / "s3") as s3:
+        store = open_store(s3.url("exports/shop"), s3.credentials)
+        store.put("7/collections/A/A_00_000000.json", b"[%b]" % b",".join(lines[1:]))
+        store.put("7/collections/A/A_01_000000.jsonl.gz", gzip.compress(lines[0]))
+        options = "--database", "stored", "--credentials-dir", str(s3.credentials)
+        one_file = s3.url("exports/shop/7/collections/A/A_01_000000.jsonl.gz")
+
+        assert "Imported 1 documents" in run_import(member, tmp_path, one_file, *options)
+        run_import(member, tmp_path, s3.url("exports/shop"), *options)
+
+    assert 101 == query(member, "stored", "A.all().count()")
+
+
+def test_storage_quota_stops_an_import(shared_cluster: Cluster, tmp_path: Path) -> None:
+    member = shared_cluster[1]
+    assert member.query("Database.create({name: 'small', limits: {storage_bytes: 50000}})").data
+    write_export(tmp_path, {"A": [tagged("A", n, text="x" * 1000) for n in range(100)]})
+
+    output = run_import(member, tmp_path, ".", "--database", "small", status=1)
+
+    assert "storage quota" in output
+    assert 0 == query(member, "small", "A.all().count()")
+
+
+def test_rows_without_ids_survive_a_killed_importer_and_a_killed_leader(
+    shared_cluster: Cluster, tmp_path: Path
+) -> None:
+    """The importer's own endpoint is the leader, so it must also find another member."""
+    assert shared_cluster[1].query("Database.create({name: 'rows'})").data
+    query(shared_cluster[1], "rows", "Collection.create({name: 'Row'}).name")
+    (tmp_path / "rows.jsonl").write_text("\n".join(json.dumps({"n": n}) for n in range(ROWS)))
+    arguments = "rows.jsonl", "--collection", "Row", "--database", "rows", "--concurrency", "2"
+    leader = shared_cluster.leader()
+
+    with importing(leader, tmp_path, *arguments):
+        wait_for_first_batch(tmp_path)
+    with importing(leader, tmp_path, *arguments) as second:
+        wait_for_first_batch(tmp_path)
+        leader.kill()
+        output = finish(second, tmp_path)
+    leader.start()
+    shared_cluster.wait_for_catch_up()
+
+    assert re.search(rf"Imported {ROWS:,} documents.* An earlier attempt had written", output)
+    totals = query(leader, "rows", "[Row.all().count(), Row.all().fold(0, (a, r) => a + r.n)]")
+    assert [ROWS, sum(range(ROWS))] == totals
