@@ -45,7 +45,10 @@ def test_typechecked_query_returns_static_type(engine: QueryEngine) -> None:
 
 def test_query_encoding_is_compatible_with_previous_version() -> None:
     """New fields come last, so an old member ignores them and a new member uses their defaults."""
-    last = ("typecheck_unspecified", "is_probe", "tenant", "source", "max_staleness_ms")
+    last = (
+        *("typecheck_unspecified", "is_probe", "tenant", "source", "max_staleness_ms"),
+        *("export", "is_import"),
+    )
     names = [name for name in Query.__struct_fields__ if name not in last]
     query = Query(b"1", typecheck_unspecified=True)
     assert [*names, *last] == list(Query.__struct_fields__)
