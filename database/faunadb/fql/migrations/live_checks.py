@@ -69,8 +69,9 @@ def _submitted_path(field: Field) -> FieldPath:
 def _check_new_field(name: str, field: Field, wildcard: Wildcard) -> Iterator[Problem]:
     """Check a top-level name that is not in the live schema."""
     if field.declaration is None:
-        return
-    if field.split_into or field.backfills:
+        if _supplies_values(field):
+            yield _INCOMPATIBLE
+    elif field.split_into or field.backfills:
         yield _INCOMPATIBLE
     elif field.dropped_by is not None:
         if not field.receives_conflicts:
@@ -87,6 +88,14 @@ def _check_new_field(name: str, field: Field, wildcard: Wildcard) -> Iterator[Pr
             yield _not_present(*missing[0], field.declaration)
         elif missing or wildcard is not Wildcard.ABSENT:
             yield _not_present((name,), field.declaration, field.declaration)
+
+
+def _supplies_values(field: Field) -> bool:
+    """Return True if a statement splits or moves a field that was nested in `field` at first."""
+    return any(
+        member.split_into or member.parent is not field or _supplies_values(member)
+        for member in field.initial_members.values()
+    )
 
 
 def _unadded_fields(

@@ -191,7 +191,9 @@ def _check_drop(operation: Operation) -> Iterator[Problem]:
         is_removed = is_hidden or _is_parent_removed(operand)
         reason = "object was removed" if is_removed else "is not an object"
         yield _problem(statement, f"Cannot drop field `{path}`, as the parent {reason}")
-    elif vacancy.declaration is not None and not _is_beside_wildcard(operand):
+    elif vacancy.declaration is not None and not (
+        _is_beside_wildcard(operand) and vacancy.declaration.is_nullable
+    ):
         yield _problem(
             statement,
             f"Cannot drop field `{path}`. Dropped fields must be removed from schema",

@@ -128,7 +128,9 @@ def stage(rt: Runtime, files: Files) -> None:
 
 
 def _all_definitions(rt: Runtime) -> dict[tuple[int, int], Fields]:
-    found = {(coll, one.id): one.data for coll in STAGED_COLLECTIONS for one in rt.view.scan(coll)}
+    found = {
+        (one.coll, one.id): one.data for coll in STAGED_COLLECTIONS for one in rt.view.scan(coll)
+    }
     rt.charge(READ_STEPS * len(found))
     return found
 

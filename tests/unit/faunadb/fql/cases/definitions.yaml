@@ -179,3 +179,18 @@ cases:
           migrations: [{ move: { field: ".a", to: ".b" } }] })
       - 'Memo.all().first()!.data'
     is: {_b: other}
+
+  # The source of a split must be in the live schema, even if a target replaces its parent.
+  - queries:
+      - 'Memo.create({ a: { x: "text" } })'
+      - >-
+        Memo.definition.update({ fields: { a: { signature: "Int?" }, c: { signature: "Date?" } },
+          wildcard: "Any", migrations: [{ split: { field: ".a.x", to: [".a", ".c"] } }] })
+    fails: invalid_schema
+
+  # A required field cannot be dropped while it is declared, even next to a wildcard.
+  - queries:
+      - 'Memo.definition.update({ fields: { a: { signature: "{ x: Int, *: Any }" } } })'
+      - 'Memo.create({ a: { x: 1 } })'
+      - 'Memo.definition.update({ migrations: [{ drop: { field: ".a.x" } }] })'
+    fails: invalid_schema
