@@ -74,6 +74,7 @@ _LOWERCASE_TYPE_NAMES = {
     name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
 }
 _ADDABLE = union((NUMBER, STRING))
+_NAMED_PARTS = (Record, Document, Module)  # The types whose `[]` takes a name.
 _INSTANT = union((TIME, DATE))
 
 
@@ -434,9 +435,9 @@ def _index(inference: Inference, receiver: Type, link: nodes.Index, names: Names
     if len(keys) != 1 or any(isinstance(one, Unknown) or one == NEVER for one in options):
         return ANY
     (key,), (node,) = keys, link.arguments
-    by_name = [one for one in options if isinstance(one, Record | Document | Module)]
+    by_name = [one for one in options if isinstance(one, _NAMED_PARTS)]
     by_position = [
-        one for one in options if one not in by_name and inference.members.find(one, "[]")
+        one for one in options if not isinstance(one, _NAMED_PARTS) and inference.members.find(one, "[]")
     ]
     if not by_name and not by_position:
         text = f"Type `{error_text(receiver)}` cannot be accessed with `[]`"

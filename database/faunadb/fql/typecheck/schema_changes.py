@@ -71,7 +71,8 @@ def _check_database(rt: Runtime, child: Document) -> None:
     pending = [(rt.view.inspect(child), str(child.data["name"]))]
     while pending:
         view, path = pending.pop()
-        errors = _errors(rt, view, _definitions(rt, view), None)
+        definitions = _definitions(rt, view)
+        errors = _errors(rt, view, definitions, definitions)
         if errors:
             text = "error: Cannot turn on `typechecked`, because "
             if rt.caller.role != "admin":
@@ -104,17 +105,16 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
         for coll, number in rt.redefined
     )
     definitions = _definitions(rt, rt.view)
-    errors = _errors(rt, rt.view, definitions, None if affects_others else rt.redefined)
+    checked = [one for one in definitions if affects_others or (one.coll, one.id) in rt.redefined]
+    errors = _errors(rt, rt.view, definitions, checked)
     if not errors:
         return []
+    # The order of the checks affects the types of recursive functions, so it is the same again.
     types = _schema_types(rt, before)
-    documents = {(document.coll, document.id): document for document in definitions}
     known: Counter[Any] = Counter()
-    for key in dict.fromkeys(key for key, _ in errors):
-        old = rt.previous_definitions.get(key, documents[key].data)
-        if staged is not None:  # `before` is the active schema, which the commit will replace.
-            active = staged.active.get(*key)
-            old = None if active is None else active.data
+    for document in checked:
+        key = document.coll, document.id
+        old = rt.previous_definitions.get(key, document.data)
         for error in () if old is None else _definition_errors(types, key, old):
             known.update(_fingerprints(key, error))
     findings = []
@@ -148,14 +148,13 @@ def _schema_types(rt: Runtime, schema: Schema) -> SchemaTypes:
 
 
 def _errors(
-    rt: Runtime, view: View, definitions: list[Document], only: Container[_Key] | None
+    rt: Runtime, view: View, definitions: list[Document], checked: list[Document]
 ) -> list[tuple[_Key, DefinitionError]]:
-    """Check the definitions with the keys `only`, or all of them if it is None."""
+    """Return the errors of the definitions `checked`, in a schema that has all `definitions`."""
     types = _schema_types(rt, _schema_of(rt, view.schema.scope, definitions))
     return [
         (key, error)
-        for document in definitions
-        if only is None or (document.coll, document.id) in only
+        for document in checked
         for key in [(document.coll, document.id)]
         for error in _definition_errors(types, key, document.data)
     ]

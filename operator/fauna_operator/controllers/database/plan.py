@@ -59,13 +59,27 @@ def _steps(database: Database, observed: Observation) -> Steps:
     elif observed.unavailable is not None:
         yield observed.unavailable
     elif contents is None or not spec.settings.items() <= contents.settings.items():
-        yield WriteDatabase(create=contents is None)
+        yield from _settings(database, observed)
     else:
         key_steps = list(_keys(database, observed, contents))
         yield from (step for step in key_steps if not isinstance(step, Blocked))
         yield from _schema(database, observed, contents)
         # A schema problem is reported first, because it is the usual cause of a missing role.
         yield from (step for step in key_steps if isinstance(step, Blocked))
+
+
+def _settings(database: Database, observed: Observation) -> Steps:
+    """Create the database or update its settings.
+
+    `typechecked` can be turned on only for a schema without type errors. If it is the only setting
+    that changes, a new schema is therefore applied first, because it may correct them.
+    """
+    contents, steps = observed.contents, []
+    if contents is not None and database.spec.typechecked:
+        enabled = {**contents.settings, "typechecked": True}
+        if database.spec.settings.items() <= enabled.items():
+            steps = list(_schema(database, observed, contents))
+    yield from steps or [WriteDatabase(create=contents is None)]
 
 
 def _deletion(database: Database, observed: Observation) -> Steps:

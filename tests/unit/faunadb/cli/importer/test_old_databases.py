@@ -360,3 +360,13 @@ def test_generated_ids_avoid_imported_ones(importer, folder):
         store.data("A.where(.old == true).count()"),
         store.data("A.all().count()"),
     )
+
+
+def test_type_errors_are_accepted_and_reported_in_a_typechecked_database(importer, folder):
+    importer.store.data("Database.create({name: 'shop', typechecked: true})")
+    importer.who = "shop:admin"
+
+    result = importer.run(write_export(folder, {}, "function tally() { Ballot.all().count() }"))
+
+    assert "function tally: Unbound variable `Ballot`" in result.stdout
+    importer.store.data("Collection.create({name: 'Unrelated'})", "shop:admin")

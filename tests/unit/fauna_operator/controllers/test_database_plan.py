@@ -1,0 +1,38 @@
+"""The order in which the settings and the schema of a FaunaDatabase are applied."""
+
+from fauna_operator.controllers.database.model import (
+    Contents,
+    Database,
+    DatabaseSpec,
+    Observation,
+    Reference,
+    SchemaDiff,
+    SchemaSpec,
+    StageSchema,
+    WriteDatabase,
+)
+from fauna_operator.controllers.database.plan import plan
+
+FILES = {"main.fsl": "collection Book {}"}
+
+
+def actions(summary: str, *, protected: bool | None = None) -> tuple[object, ...]:
+    """Return the actions that turn `typechecked` on, given the summary of the schema's diff."""
+    spec = DatabaseSpec(
+        Reference("orders"),
+        "shop",
+        typechecked=True,
+        protected=protected,
+        schema=SchemaSpec(Reference("files")),
+    )
+    contents = Contents({"typechecked": False}, frozenset(), (), SchemaDiff(FILES, 7, summary))
+    return plan(Database("shop", "default", 1, spec), Observation(contents=contents)).actions
+
+
+def test_new_schema_is_applied_before_typechecked_is_turned_on() -> None:
+    assert (StageSchema(FILES, 7),) == actions("a change")
+    assert (WriteDatabase(create=False),) == actions("")
+
+
+def test_protection_is_turned_on_before_a_new_schema_is_applied() -> None:
+    assert (WriteDatabase(create=False),) == actions("a change", protected=True)
