@@ -96,13 +96,11 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
     """Return the errors that the definitions have now, and did not have before the query."""
     if not rt.context.typechecked or not any(coll in KINDS for coll, _ in rt.redefined):
         return []
-    before = rt.schema
     # Only a change to an existing collection or function can break another definition.
-    staged = rt.view if isinstance(rt.view, StagedView) else None
-    affects_others = staged is not None or any(
-        (coll == SystemCollection.COLLECTION and number in before.collections)
-        or (coll == SystemCollection.FUNCTION and number in before.functions)
-        for coll, number in rt.redefined
+    created = {key for key, old in rt.previous_definitions.items() if old is None}
+    affects_others = any(
+        coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION)
+        for coll, _ in rt.redefined.keys() - created
     )
     definitions = _definitions(rt, rt.view)
     checked = [one for one in definitions if affects_others or (one.coll, one.id) in rt.redefined]
@@ -110,7 +108,7 @@ def new_type_errors(rt: Runtime) -> list[Finding]:
     if not errors:
         return []
     # The order of the checks affects the types of recursive functions, so it is the same again.
-    types = _schema_types(rt, before)
+    types = _schema_types(rt, rt.schema)
     known: Counter[Any] = Counter()
     for document in checked:
         key = document.coll, document.id

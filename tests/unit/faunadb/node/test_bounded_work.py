@@ -616,6 +616,17 @@ def test_large_field_type_is_never_parsed_on_event_loop(text: str, *, typecheck:
     assert 1 == len(leader.workers.jobs)
 
 
+def test_schema_of_a_child_database_is_type_checked_in_a_worker() -> None:
+    leader = start()
+    run(leader, "Database.create({name: 'child'}).name")
+
+    outcomes = leader.submit(query("Database.byName('child')!.update({typechecked: true}).name"))
+    leader.cluster.pump()
+
+    assert 1 == len(leader.workers.jobs)
+    assert "child" == finish(leader, outcomes)
+
+
 def test_long_computed_field_cannot_be_indexed() -> None:
     """An index build would compile it on the event loop."""
     leader = start()
