@@ -437,7 +437,9 @@ def _index(inference: Inference, receiver: Type, link: nodes.Index, names: Names
     (key,), (node,) = keys, link.arguments
     by_name = [one for one in options if isinstance(one, _NAMED_PARTS)]
     by_position = [
-        one for one in options if not isinstance(one, _NAMED_PARTS) and inference.members.find(one, "[]")
+        one
+        for one in options
+        if not isinstance(one, _NAMED_PARTS) and inference.members.find(one, "[]")
     ]
     if not by_name and not by_position:
         text = f"Type `{error_text(receiver)}` cannot be accessed with `[]`"

@@ -6,14 +6,13 @@ a database without any error.
 """
 
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from faunadb.fql.catalog.error_locations import invalid_update, visible_files
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
-from faunadb.fql.runtime.staged_view import StagedView
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.typecheck.definitions import (
