@@ -81,14 +81,15 @@ class ImportHarness:
         @click.command()
         @import_options
         def command(**options: Any) -> None:
-            run(InProcess("http://member", "secret", handle=self._handle), options)
+            run(InProcess("http://member", "secret", handle=self.handle), options)
 
         arguments = str(source), "--rejects", str(self.rejects_path), *arguments
         result = CliRunner().invoke(command, arguments, catch_exceptions=False)
         assert result.exit_code == status, result.output
         return result
 
-    def _handle(self, request: httpx.Request) -> httpx.Response:
+    def handle(self, request: httpx.Request) -> httpx.Response:
+        """Answer a request as a member would."""
         with self._lock:
             if request.url.path == "/cluster/1":
                 return httpx.Response(200, json={"members": []})

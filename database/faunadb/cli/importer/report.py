@@ -9,6 +9,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -66,7 +68,7 @@ class Counts:
 @dataclass
 class _Occurrences:
     count: int = 0
-    places: list[str] = field(default_factory=list)
+    places: list[tuple[str, int]] = field(default_factory=list)  # file names and lines
 
 
 class Report:
@@ -113,7 +115,7 @@ class Report:
                 key = data.collection, note.kind, "..."
             found = self._notes[key]
             found.count += note.count
-            places = [f"{data.file.base_name}:{lines[at].number}" for at in note.positions]
+            places = [(data.file.base_name, lines[at].number) for at in note.positions]
             found.places = [*dict.fromkeys([*found.places, *places])][:EXAMPLES_MAX]
 
     def reject(self, data: DataFile, line: Line, reason: str) -> None:
@@ -145,7 +147,7 @@ class Report:
         for (collection, kind, subject), found in sorted(self._notes.items()):
             text = _NOTES[kind].format(count=f"{found.count:,}", subject=subject)
             more = ", ..." if found.count > len(found.places) else ""
-            place = f" ({', '.join(found.places)}{more})" if found.places else ""
+            place = f" ({_places_text(found.places)}{more})" if found.places else ""
             yield _printable(f"Note: {collection}{': ' if collection else ''}{text}{place}")
         for name in self.ignored:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
@@ -173,6 +175,13 @@ class Report:
         for name, *cells in rows:
             aligned = map(str.rjust, cells, widths[1:])
             yield "  ".join([name.ljust(widths[0]), *aligned])
+
+
+def _places_text(places: Sequence[tuple[str, int]]) -> str:
+    return "; ".join(
+        f"{name}:{', '.join(str(line) for _, line in group)}"
+        for name, group in groupby(places, itemgetter(0))
+    )
 
 
 def _printable(text: str) -> str:

@@ -254,9 +254,7 @@ def test_csv_columns_without_a_schema_get_one_type_each(importer, folder):
         {"zip": "12345", "price": 1, "open": True, "note": 'a;\n"b"'},
         {"zip": "01234", "price": 2.5, "open": False},
     ] == importer.store.data("Shop.all().map(.data).toArray()")
-    assert (
-        "2 with a guessed type: .price as Number (shops.csv.gz:2, shops.csv.gz:5)" in result.stdout
-    )
+    assert "2 with a guessed type: .price as Number (shops.csv.gz:2, 5)" in result.stdout
 
 
 PLAIN_SCHEMA = """
