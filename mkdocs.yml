@@ -79,6 +79,7 @@ nav:
           - how-to/declare-database.md
           - how-to/connect.md
           - how-to/shell.md
+          - how-to/console.md
           - how-to/schema.md
           - how-to/access-control.md
           - how-to/databases.md

@@ -13,7 +13,7 @@ import {
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, indentOnInput, type Language } from "@codemirror/language";
 import { setDiagnostics } from "@codemirror/lint";
-import { EditorState, type Extension } from "@codemirror/state";
+import { EditorState, Transaction, type Extension } from "@codemirror/state";
 import {
   EditorView,
   highlightSpecialChars,
@@ -89,7 +89,8 @@ function extensions(latest: { current: Props }): Extension {
     EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
     EditorView.contentAttributes.of({ "aria-label": props.label }),
     EditorView.updateListener.of((update) => {
-      if (update.docChanged) latest.current.onChange?.(update.state.doc.toString());
+      const isFromProps = update.transactions.some((each) => each.annotation(Transaction.remote));
+      if (update.docChanged && !isFromProps) latest.current.onChange?.(update.state.doc.toString());
     }),
   ];
 }
@@ -123,7 +124,10 @@ export function Editor(props: Props) {
   useLayoutEffect(() => {
     const { state } = view.current!;
     if (!state.doc.eq(state.toText(props.text))) {
-      view.current!.dispatch({ changes: { from: 0, to: state.doc.length, insert: props.text } });
+      view.current!.dispatch({
+        changes: { from: 0, to: state.doc.length, insert: props.text },
+        annotations: Transaction.remote.of(true),
+      });
     }
   }, [props.text]);
 

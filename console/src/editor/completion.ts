@@ -17,8 +17,12 @@ export interface Environment {
   types: Record<string, { fields?: Record<string, string>; type_hint?: string }>;
 }
 
-export async function readEnvironment(client: Client): Promise<Environment> {
-  return (await client.get<{ environment: Environment }>("environment/1")).environment;
+/** The result is undefined if the request fails. Only admin and server keys may make it. */
+export function readEnvironment(client: Client): Promise<Environment | undefined> {
+  return client.get<{ environment: Environment }>("environment/1").then(
+    (body) => body.environment,
+    () => undefined,
+  );
 }
 
 function own<T>(record: Record<string, T> | undefined, name: string): T | undefined {
@@ -94,10 +98,9 @@ function globalNames({ globals, types }: Environment): Completion[] {
   return [...names, ...FQL_KEYWORDS.map((label) => ({ label, type: "keyword" }))];
 }
 
-/** `current` returns undefined while the environment is unknown, or if the key may not read it. */
-export function completeFrom(current: () => Environment | undefined): CompletionSource {
-  return (context) => {
-    const environment = current();
+export function completeFrom(current: () => Promise<Environment | undefined>): CompletionSource {
+  return async (context) => {
+    const environment = await current();
     const word = context.matchBefore(/\w*/)!;
     const node = syntaxTree(context.state).resolveInner(context.pos, -1);
     if (!environment || ["string", "comment", "number"].includes(node.name)) return null;

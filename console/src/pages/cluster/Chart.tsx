@@ -34,6 +34,7 @@ function options(lines: Line[], element: HTMLElement): uPlot.Options {
     width: element.clientWidth,
     height: HEIGHT,
     cursor: { y: false, drag: { x: false, y: false } },
+    legend: { markers: { width: 0, fill: (_, index) => `var(${lines[index - 1]!.color})` } },
     scales: {
       x: { range: (_, first, last) => [Math.min(first, last - SPAN_S_MIN), last] },
       y: { range: (_, __, highest) => [0, Math.max(1, (highest ?? 0) * 1.15)] },
@@ -83,8 +84,14 @@ export function Chart({
       chart.setSize({ width: target.clientWidth, height: HEIGHT }),
     );
     observer.observe(target);
+    const themeObserver = new MutationObserver(() => chart.redraw());
+    themeObserver.observe(document.documentElement, { attributeFilter: ["data-theme"] });
     plot.current = chart;
-    return () => (observer.disconnect(), chart.destroy());
+    return () => {
+      observer.disconnect();
+      themeObserver.disconnect();
+      chart.destroy();
+    };
   }, []);
 
   useLayoutEffect(() => {

@@ -24,10 +24,10 @@ export function QueryPage({ client }: PageProps) {
   const [hasHistory, setHistory] = useDraft<boolean>("history panel");
   const [sent, setSent] = useState("");
   const { start, isBusy, error } = useAction();
-  // Only admin and server keys may read the environment. Others get no completion.
-  const environment = useLoad(() => readEnvironment(client), []);
-  const latest = useRef({ text, environment: environment.data });
-  latest.current = { text, environment: environment.data };
+  const [environment, setEnvironment] = useState(() => readEnvironment(client));
+  const loaded = useLoad(() => environment, [environment]);
+  const latest = useRef({ text, environment });
+  latest.current = { text, environment };
 
   function change(next: string) {
     latest.current.text = next; // the shortcut can arrive before the next render
@@ -43,7 +43,7 @@ export function QueryPage({ client }: PageProps) {
       addToHistory(client, query);
       const outcome = await client.run(query);
       setResult(outcome);
-      if (outcome.stats.write_ops > 0) environment.reload();
+      if (outcome.stats.write_ops > 0) setEnvironment(readEnvironment(client));
     });
   }
 
@@ -76,9 +76,7 @@ export function QueryPage({ client }: PageProps) {
           {isBusy && <Spinner />}
           {error && <Failure error={error} />}
           {!isBusy && result && <Result client={client} result={result} />}
-          {!isBusy && !error && !result && (
-            <Examples environment={environment.data} onSelect={change} />
-          )}
+          {!isBusy && !error && !result && <Examples environment={loaded.data} onSelect={change} />}
         </section>
       </div>
       {hasHistory && <HistoryPanel onSelect={change} />}

@@ -1,0 +1,454 @@
+"""The web console in Chromium, against real members.
+
+With FAUNA_SCREENSHOTS=FOLDER, the tour saves each page in light and in dark mode.
+"""
+
+import json
+import os
+import re
+import uuid
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from playwright.sync_api import Browser, Route, expect
+
+from faunadb.cli.demo import load_demo
+from support.browser import Tab, chromium, console_tab
+from support.process.cluster import SECRET, MemberProcess, cluster, wait_until
+
+pytestmark = pytest.mark.process
+
+MARKUP = '<img src="http://evil.example/x" onerror="alert(1)"><script>alert(1)</script>'
+CODE = '"}); Thing.all().forEach(.delete()); #{abort(1)} \\'
+
+
+@dataclass(frozen=True)
+class Database:
+    """A child database with the collection Thing, accessed without the console."""
+
+    member: MemberProcess
+    secret: str
+
+    def query(self, text: str, **arguments: Any) -> Any:
+        body = json.dumps({"query": text, "arguments": arguments}).encode()
+        headers = {"authorization": f"Bearer {self.secret}", "x-typecheck": "false"}
+        return self.member.post(body, headers={**headers, "x-format": "tagged"}).data
+
+
+def new_database(member: MemberProcess) -> Database:
+    secret = Database(member, SECRET).query(
+        "Database.create({ name: name }); Key.create({ role: 'admin', database: name }).secret",
+        name=f"db{uuid.uuid4().hex}",
+    )
+    database = Database(member, secret)
+    database.query("Collection.create({ name: 'Thing', history_days: 1 })")
+    return database
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with chromium() as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def member() -> Iterator[MemberProcess]:
+    with cluster(1) as members:
+        yield members[1]
+
+
+@pytest.fixture
+def database(member: MemberProcess) -> Database:
+    return new_database(member)
+
+
+@pytest.fixture
+def anonymous(browser: Browser, database: Database) -> Iterator[Tab]:
+    with console_tab(browser, database.member.address.endpoint) as tab:
+        yield tab
+
+
+@pytest.fixture
+def tab(anonymous: Tab, database: Database) -> Tab:
+    anonymous.sign_in(database.secret)
+    return anonymous
+
+
+def screenshot(tab: Tab, name: str) -> None:
+    if folder := os.environ.get("FAUNA_SCREENSHOTS"):
+        for mode in ("dark", "light"):
+            tab.page.emulate_media(color_scheme=mode)
+            expect(tab.page.locator("html")).to_have_attribute("data-theme", mode)
+            tab.page.screenshot(path=Path(folder, f"{name}-{mode}.png"))
+
+
+def open_document(tab: Tab, doc_id: str) -> None:
+    tab.go_to("Collections")
+    tab.follow(doc_id)
+    expect(tab.editor("Document fields")).to_be_visible()
+
+
+def save(tab: Tab) -> None:
+    tab.click("Save")
+    expect(tab.page.get_by_text("Unsaved changes")).to_be_hidden()
+
+
+def test_tour_of_the_sample_database(anonymous: Tab, database: Database) -> None:
+    tab, root = anonymous, Database(database.member, SECRET)
+    assert "sample bookshop" in load_demo(database.member.address.endpoint, SECRET)
+    root.query("Book.byId('201')!.update({ price: 11.5, stock: 9 })")
+    screenshot(tab, "sign-in")
+    tab.sign_in(SECRET)
+    expect(tab.button("Book.all()")).to_be_visible()
+    screenshot(tab, "start")
+
+    tab.run('placeOrder("ada@example.com", "Frankenstein", 2).status')
+    expect(tab.rows("Result")).to_contain_text(["placed"])
+    tab.run('Order.byStatus("shipped").count()')
+    expect(tab.rows("Result")).to_have_text(["12"])
+    tab.run(
+        '// Science fiction, by price\nBook.byGenre("science fiction").where(.stock > 0) {\n'
+        "  title,\n  author: .author.name,\n  year, price, genres\n}"
+    )
+    expect(tab.rows("Result").first).to_contain_text("The Time Machine")
+    tab.click("History")
+    screenshot(tab, "query")
+
+    tab.go_to("Collections")
+    tab.follow("Book")
+    tab.follow("201")
+    expect(tab.editor("Document fields")).to_contain_text('author: Author.byId("101")')
+    screenshot(tab, "document")
+    tab.click("History")
+    expect(tab.page.get_by_role("list", name="Versions")).to_contain_text("created")
+    screenshot(tab, "history")
+
+    tab.go_to("Keys and roles")
+    expect(tab.table("Privileges of shopper")).to_contain_text("predicate")
+    screenshot(tab, "access")
+    tab.follow("Edit shopper")
+    expect(tab.page.get_by_text("role shopper {")).to_be_in_viewport()
+    screenshot(tab, "schema")
+
+    tab.go_to("Cluster")
+    expect(tab.rows("Members")).to_contain_text(["Up"])
+    figures = tab.page.get_by_role("group", name=re.compile("Throughput|Latency")).locator("strong")
+
+    def shows_activity() -> bool:
+        root.query("Book.all().count()")
+        return all(re.search("[1-9]", figure) for figure in figures.all_inner_texts())
+
+    wait_until(shows_activity, "throughput and latency are above zero")
+    screenshot(tab, "cluster")
+
+
+def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) -> None:
+    tab = anonymous
+    tab.page.get_by_label("Secret").fill("wrong")
+    tab.page.keyboard.press("Enter")
+    expect(tab.alert).to_contain_text("This secret is not valid")
+
+    tab.sign_in(database.secret)
+    for query in (f'"{database.secret}"', '{ password: "hunter2" }', "6 * 7"):
+        tab.run(query)
+    tab.page.reload()
+    tab.click("History")
+    entries = tab.page.get_by_label("Query history").locator("button code")
+    expect(entries).to_have_text(["6 * 7"])
+    entries.click()
+    expect(tab.editor("Query")).to_have_text("6 * 7")
+    assert database.secret not in tab.page.url + tab.page.evaluate("JSON.stringify(localStorage)")
+
+    tab.click("Sign out")
+    expect(tab.page.get_by_label("Secret")).to_be_visible()
+    assert 0 == tab.page.evaluate("sessionStorage.length")
+
+
+def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Database) -> None:
+    database.query("Array.sequence(0, 20).forEach(n => Thing.create({ n: n }))")
+    tab.run("Collection.create({ name: 'Pet', fields: { nickname: { signature: 'String' } } })")
+    options = tab.page.get_by_role("option")
+
+    tab.write("Query", "Thing.all()\n  .map(x => x + )")
+    tab.page.keyboard.press("ControlOrMeta+Enter")
+    expect(tab.alert).to_contain_text("Expected expression")
+    expect(tab.marked_error).to_have_text(")")
+    screenshot(tab, "error")
+
+    tab.run("Thing.all()")
+    expect(tab.marked_error).to_have_count(0)
+    expect(tab.rows("Result")).to_have_count(16)
+    tab.click("Load more")
+    expect(tab.rows("Result")).to_have_count(20)
+
+    tab.run("{ big: 9007199254740993, whole: 1.0 }")
+    tab.click("JSON")
+    expect(tab.editor("Result as JSON")).to_have_text('{ "big": 9007199254740993, "whole": 1.0}')
+
+    for text, first in [
+        ("Th", "Thing"),
+        ("Pet.all().fir", "first"),
+        ("Pet.where(.nic", "nickname"),
+    ]:
+        tab.write("Query", text)
+        tab.page.keyboard.press("Control+Space")
+        expect(options.first.locator(".cm-completionLabel")).to_have_text(first)
+    screenshot(tab, "completion")
+
+
+def test_editing_preserves_the_type_of_every_value(tab: Tab, database: Database) -> None:
+    values = [
+        *({"@long": "1"}, {"@long": "9007199254740993"}, {"@int": "-1"}, {"@bytes": "AP8="}),
+        *({"@double": "1.0"}, {"@double": "1.0E-7"}, {"@double": "NaN"}, {"@date": "2024-02-29"}),
+        {"@time": "2024-02-29T01:02:03.123456789Z"},
+        {"@ref": {"id": "9", "coll": {"@mod": "Thing"}}},
+        {"@object": {"@int": "text", "__proto__": None, "a b": [True]}},
+        *("\u202e\u2028\n😀", CODE),
+    ]
+    database.query(
+        "Thing.create({ id: '1', values: values, nested: { gone: 1, kept: 2 },"
+        "  ttl: Time('2999-01-01T00:00:00Z') })",
+        values=[*values, "old"],
+    )
+    before = database.query("Thing.byId('1')")["@doc"]
+    open_document(tab, "1")
+    expect(tab.editor("Document fields")).to_contain_text("gone: 1")
+    text = tab.editor("Document fields").inner_text()
+
+    tab.write("Document fields", text.replace('"old"', '"new"').replace("gone: 1,", ""))
+    save(tab)
+
+    after = database.query("Thing.byId('1')")["@doc"]
+    assert [*before["values"][:-1], "new"] == after["values"]
+    assert ({"kept": {"@int": "2"}}, before["ttl"]) == (after["nested"], after["ttl"])
+
+
+def test_concurrent_change_is_not_overwritten_silently(tab: Tab, database: Database) -> None:
+    database.query("Thing.create({ id: '1', color: 'red' })")
+    open_document(tab, "1")
+    tab.write("Document fields", '{ color: "green" }')
+    database.query("Thing.byId('1')!.update({ color: 'blue' })")
+
+    tab.click("Save")
+    expect(tab.page.locator(".diff .added")).to_contain_text("blue")
+    assert "blue" == database.query("Thing.byId('1')!.color")
+    screenshot(tab, "conflict")
+
+    tab.click("Keep my text instead")
+    save(tab)
+    assert "green" == database.query("Thing.byId('1')!.color")
+    tab.click("History")
+    expect(tab.page.locator(".diff .added", has_text="color")).to_contain_text(
+        ["green", "blue", "red"]
+    )
+
+
+def test_documents_are_created_paged_and_deleted(tab: Tab, database: Database) -> None:
+    database.query("Array.sequence(1, 52).forEach(n => Thing.create({ id: ID(n) }))")
+    tab.go_to("Collections")
+    expect(tab.rows("Documents")).to_have_count(50)
+    tab.click("Next")
+    expect(tab.rows("Documents")).to_contain_text(["51"])
+
+    tab.click("New document")
+    tab.write("Document fields", "{ total: 1 + 1 }")
+    tab.click("Create")
+    expect(tab.marked_error).to_have_text("+")
+    tab.write("Document fields", "{ total: 2 }")
+    tab.click("Create")
+    expect(tab.rows("Documents")).to_have_count(2)
+
+    tab.click("Delete")
+    tab.confirm("Cancel")
+    assert {"@int": "52"} == database.query("Thing.all().count()")
+    tab.click("Delete")
+    tab.confirm("Delete")
+    expect(tab.rows("Documents")).to_have_count(1)
+    assert {"@int": "51"} == database.query("Thing.all().count()")
+
+
+def test_hostile_content_is_shown_as_text(tab: Tab, database: Database) -> None:
+    tab.go_to("Collections")
+    tab.click("Live events")
+    expect(tab.page.get_by_text("Listening")).to_be_visible()
+    fields = {MARKUP: MARKUP, "link": "javascript:alert(1)", "constructor": CODE}
+    database.query("Thing.create(Object.assign({ id: '1' }, fields))", fields=fields)
+    injected = tab.page.locator("main img, main script, a[href^=javascript]")
+
+    expect(tab.table("Events")).to_contain_text("<script>alert(1)</script>")
+    expect(injected).to_have_count(0)
+    screenshot(tab, "events")
+    tab.click("Documents")
+    expect(tab.table("Documents").get_by_text(MARKUP)).to_have_count(2)
+    tab.follow("1")
+    expect(tab.editor("Document fields")).to_contain_text("<script>alert(1)</script>")
+    expect(injected).to_have_count(0)
+
+    tab.page.evaluate("name => location.hash = `#/data/${encodeURIComponent(name)}`", CODE)
+    expect(tab.alert).to_be_visible()
+    assert {"@int": "1"} == database.query("Thing.all().count()")
+
+
+def test_write_with_an_unknown_outcome_is_reported_and_sent_once(
+    tab: Tab, database: Database
+) -> None:
+    def lose_response(route: Route) -> None:
+        assert route.fetch().ok
+        route.fetch()  # as a browser does by itself if a reused connection breaks
+        sent.append(route.request.url)
+        route.abort()
+
+    sent: list[str] = []
+    tab.page.route("**/query/1", lose_response)
+    tab.run("Thing.create({})")
+
+    expect(tab.alert).to_contain_text("The outcome is unknown")
+    assert (1, {"@int": "1"}) == (len(sent), database.query("Thing.all().count()"))
+
+
+def test_schema_is_validated_and_reviewed_before_a_push(tab: Tab, database: Database) -> None:
+    names = "Collection.all().map(.name).toArray()"
+    tab.go_to("Schema")
+    tab.write("Schema file", "collection Pet {\n  name: Strng\n}")
+    tab.click("Review and push")
+    expect(tab.marked_error).to_have_text("Strng")
+
+    tab.write("Schema file", "collection Pet {\n  name: String\n}")
+    tab.click("Review and push")
+    expect(tab.dialog).to_contain_text("delete collection `Thing` and its documents")
+    expect(tab.dialog).to_contain_text("+collection Pet {")
+    expect(tab.button("Push")).to_be_disabled()
+    screenshot(tab, "review")
+    assert ["Thing"] == database.query(names)
+    tab.dialog.get_by_label("to confirm").fill("delete data")
+    tab.confirm("Push")
+    assert ["Pet"] == database.query(names)
+
+    tab.page.reload()
+    tab.write("Schema file", "collection Pet {\n  name: String\n}\ncollection Toy {}")
+    tab.click("Review and push")
+    tab.dialog.get_by_role("checkbox").check()
+    tab.confirm("Stage")
+    with pytest.raises(AssertionError, match="Unbound variable `Toy`"):
+        database.query("Toy.all()")
+    tab.click("Commit")
+    tab.confirm("Commit")
+    expect(tab.button("Abandon")).to_be_hidden()
+    assert [] == database.query("Toy.all().toArray()")
+
+    tab.write("Schema file", "collection Pet {\n  name: String\n}")
+    database.query("Collection.create({ name: 'Vet' })")
+    tab.click("Review and push")
+    expect(tab.page.get_by_text("The schema has changed since you opened it")).to_be_visible()
+
+
+def test_databases_and_keys_are_created_and_deleted(tab: Tab, database: Database) -> None:
+    tab.go_to("Databases")
+    tab.click("New database")
+    tab.dialog.get_by_label("Name").fill("shop")
+    tab.confirm("Create")
+    tab.follow("shop")
+    expect(tab.page.get_by_text("No collections")).to_be_visible()
+
+    tab.go_to("Keys and roles")
+    tab.click("New key")
+    tab.dialog.get_by_label("Name").fill("reports")
+    tab.dialog.get_by_label("Lifetime in days").fill("30")
+    tab.confirm("Create")
+    key = Database(database.member, tab.page.locator(".secret").inner_text())
+    assert [] == key.query("Collection.all().toArray()")  # it belongs to the child
+    expect(tab.rows("Keys")).to_contain_text(["server-readonly"])
+    screenshot(tab, "key")
+    tab.click("Delete reports")
+    tab.confirm("Delete")
+    with pytest.raises(AssertionError, match="401"):
+        key.query("1")
+
+    tab.page.get_by_label("Current database").get_by_role("link").first.click()
+    tab.go_to("Databases")
+    tab.click("Delete shop")
+    tab.dialog.get_by_label("to confirm").fill("shop")
+    tab.confirm("Delete")
+    assert [] == database.query("Database.all().toArray()")
+
+
+def test_limited_key_has_only_its_own_privileges(anonymous: Tab, database: Database) -> None:
+    tab = anonymous
+    database.query(
+        "Role.create({ name: 'reader', privileges: [{ resource: 'Thing',"
+        "  actions: { read: 'thing => thing.isPublic' } }] })"
+    )
+    database.query("Thing.create({ id: '1', isPublic: true }); Thing.create({ isPublic: false })")
+    tab.sign_in(database.query("Key.create({ role: 'reader' }).secret"))
+
+    tab.go_to("Collections")
+    tab.click("Open one by name")
+    tab.dialog.get_by_label("Name").fill("Thing")
+    tab.confirm("Open")
+    expect(tab.rows("Documents")).to_have_count(1)
+    tab.follow("1")
+    tab.write("Document fields", "{ isPublic: false }")
+    tab.click("Save")
+    expect(tab.alert).to_contain_text("does not have permission")
+
+    tab.go_to("Schema")
+    expect(tab.alert).to_contain_text("does not have permission")
+    tab.go_to("Cluster")
+    expect(tab.page.get_by_text("needs an admin secret of the root database")).to_be_visible()
+
+
+def test_console_works_over_tls_and_http2(browser: Browser) -> None:
+    with cluster(1, https=True) as members:
+        endpoint = members[1].address.endpoint.replace("http:", "https:")
+        with console_tab(browser, endpoint) as tab:
+            tab.sign_in(SECRET)
+            tab.page.reload()
+            tab.run("6 * 7")
+
+            expect(tab.rows("Result")).to_have_text(["42"])
+            assert "h2" == tab.page.evaluate(
+                "performance.getEntriesByType('navigation')[0].nextHopProtocol"
+            )
+
+
+def test_console_stays_usable_through_a_failover(browser: Browser) -> None:
+    """One tab streams events and another watches the cluster, while members are killed."""
+    with cluster(3) as members, console_tab(browser, members[2].address.endpoint) as tab:
+        old_leader, serving = members[1], members[2]
+        database, watcher = new_database(serving), Tab(tab.page.context.new_page())
+        tab.sign_in(database.secret)
+        tab.go_to("Collections")
+        tab.click("Live events")
+        expect(tab.page.get_by_text("Listening")).to_be_visible()
+        watcher.page.goto(f"{serving.address.endpoint}/console/#/cluster")
+        watcher.sign_in(SECRET)
+        rows = watcher.rows("Members")
+        expect(rows).to_contain_text(["Up"] * 3)
+        members.move_leadership(old_leader)
+
+        old_leader.kill()
+        expect(rows.filter(has_text=old_leader.address.name)).to_contain_text("Unreachable")
+        expect(rows.filter(has_text="leader")).to_contain_text(["Up"])
+        screenshot(watcher, "failover")
+        watcher.go_to("Query")
+        watcher.run("6 * 7")
+        expect(watcher.rows("Result")).to_have_text(["42"])
+        database.query("Thing.create({ note: 'after the failover' })")
+        expect(tab.rows("Events")).to_contain_text(["after the failover"])
+
+        old_leader.start()
+        watcher.go_to("Cluster")
+        expect(rows).to_contain_text(["Up"] * 3)
+        members.wait_for_catch_up()
+        serving.kill()
+        expect(watcher.page.get_by_text("The status is unknown")).to_be_visible()
+        expect(watcher.table("Members")).to_be_hidden()
+        Database(members.leader(), database.secret).query("Thing.create({ note: 'missed' })")
+
+        serving.start()
+        expect(tab.rows("Events")).to_contain_text(["missed", "after the failover"])
+        expect(tab.rows("Events")).to_have_count(2)
+        expect(rows).to_contain_text(["Up"] * 3)
