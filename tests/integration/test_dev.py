@@ -66,7 +66,9 @@ def test_members_fail_over_restart_and_never_outlive_the_supervisor(tmp_path: Pa
         members = members_of(server)
         assert [1, 2, 3] == list(members)
         server.query('Collection.create({ name: "Note" }); null', secret="weak")
-        foreign = httpx.get(f"{server.endpoint}/ping", headers={"host": "evil.example"})
+        foreign = httpx.get(
+            f"{server.endpoint}/ping", headers={"host": "evil.example"}, trust_env=False
+        )
         assert 403 == foreign.status_code
         pid = int(server.await_output(r"kill -STOP (\d+)")[1])
         os.kill(pid, signal.SIGSTOP)
