@@ -16,6 +16,7 @@ from faunadb.fql.typecheck.static_types import (
     constant,
     container,
     function,
+    members,
     overloads,
     record,
     tuple_of,
@@ -39,6 +40,7 @@ _BUILT_IN: dict[str, Type] = {
     **{name: Scalar(name) for name in _SCALARS},
     **{name: container(name, ANY) for name in _CONTAINERS},
     **{name: Document(name) for name in SYSTEM_DOCUMENTS},
+    "Credentials": Document("Credential"),
     **{f"Null{name}": Document(name, Presence.MISSING) for name in SYSTEM_DOCUMENTS},
 }
 
@@ -92,10 +94,12 @@ def _applied(node: nodes.TypeApplication, arguments: list[Type], resolve: Resolv
     match arguments:
         case [element] if node.name in _CONTAINERS:
             return container(node.name, element)
-        case [Document(name=name)] if node.name in _REFERENCES:
-            return Document(name, _REFERENCES[node.name])
         case [Unknown()] if node.name in _REFERENCES:
             return ANY
+        case [target] if node.name in _REFERENCES:
+            documents = [one for one in members(target) if isinstance(one, Document)]
+            if len(documents) == len(members(target)):
+                return union([Document(one.name, _REFERENCES[node.name]) for one in documents])
     if node.name not in _BUILT_IN or node.name in GENERIC_TYPES:
         resolve(node)
     return ANY

@@ -20,16 +20,12 @@ from faunadb.fql.typecheck.static_types import (
     ID,
     NULL,
     TIME,
-    Container,
-    Document,
     Record,
-    Tuple,
     Type,
     element_of,
     members,
     record,
     union,
-    widen_deeply,
 )
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
 
@@ -119,34 +115,14 @@ class CollectionCalls:
     def check_lookup(
         self, coll: CollectionDefinition, index: IndexDefinition, arguments: Sequence[Argument]
     ) -> None:
-        """Check the terms and the optional range of an index lookup. Null is always valid."""
+        """Check the terms and the optional range of an index lookup.
+
+        A term can always be null. A bound can have any type, because all values have one order.
+        """
         for path, (node, given) in zip(index.terms, arguments, strict=False):
             self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
         if len(arguments) > len(index.terms):
-            self._check_range(coll, index, *arguments[-1])
-
-    def _check_range(
-        self, coll: CollectionDefinition, index: IndexDefinition, node: Any, given: Type
-    ) -> None:
-        self._reporter.expect(node, given, _RANGE)
-        for end, bound in given.fields if isinstance(given, Record) else ():
-            if end not in ("from", "to"):
-                self._reporter.mismatch(node, Mismatch(given, _RANGE, Problem.EXTRA_FIELD, end))
-                continue
-            parts: list[tuple[tuple[str | int, ...], Type]]
-            if isinstance(bound, Tuple) and len(index.values) > 1:
-                parts = [((end, number), part) for number, part in enumerate(bound.elements)]
-            elif any(element_of(one) is not None for one in members(bound)):
-                continue  # It can be a prefix of the values, or of a value that is an array.
-            else:
-                parts = [((end,), bound)]
-            for value, (path, part) in zip(index.values, parts, strict=False):
-                expected = widen_deeply(self._indexed_type(coll, value.path))
-                if any(_has_other_bounds(one) for one in members(expected)):
-                    continue
-                found = find_mismatch(self._types, part, expected, Use.LOOKED_UP)
-                if found is not None:
-                    self._reporter.mismatch(node, found._replace(path=path))
+            self._reporter.expect(*arguments[-1], _RANGE)
 
     def _indexed_type(self, coll: CollectionDefinition, path: Path) -> Type:
         """Return the type of the values that an index holds for `path`."""
@@ -158,11 +134,6 @@ def _only_record(type_: Type) -> Record | None:
     """Return the object type that a value has unless it is null, or None if that is not certain."""
     options = [one for one in members(type_) if one != NULL]
     return options[0] if len(options) == 1 and isinstance(options[0], Record) else None
-
-
-def _has_other_bounds(value: Type) -> bool:
-    """Return whether values of other types are reasonable bounds for values of this type."""
-    return value == ID or isinstance(value, Document | Tuple | Container)
 
 
 def _flattened(type_: Type) -> Type:

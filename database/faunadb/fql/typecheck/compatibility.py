@@ -106,6 +106,8 @@ def find_mismatch(types: SchemaTypes, given: Type, expected: Type, use: Use) -> 
         return None
     if given == NULL and use in (Use.LOOKED_UP, Use.MERGED):
         return None
+    if expected == NULL and any(map(_may_be_null, members(given))):
+        return None
     detailed = None
     for one in [member for member in members(given) if member != NULL] or [NULL]:
         for wanted in members(expected):
@@ -155,8 +157,11 @@ def _may_fit(types: SchemaTypes, given: Type, expected: Type, use: Use) -> bool:
             return _function_may_fit(types, given, expected)
     if isinstance(given, Document):
         return expected == NULL and given.presence is Presence.MISSING
-    is_nullable = isinstance(expected, Document) and expected.presence is not Presence.PRESENT
-    return given == NULL and is_nullable and not is_stored
+    return given == NULL and _may_be_null(expected) and not is_stored
+
+
+def _may_be_null(type_: Type) -> bool:
+    return type_ == NULL or (isinstance(type_, Document) and type_.presence is not Presence.PRESENT)
 
 
 def _scalar_may_fit(given: Type, expected: Type, use: Use) -> bool:

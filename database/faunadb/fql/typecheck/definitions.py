@@ -15,7 +15,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint
 from faunadb.fql.syntax.parser import parse_expression
 from faunadb.fql.syntax.resolve import children
-from faunadb.fql.typecheck.compatibility import Use
+from faunadb.fql.typecheck.compatibility import Use, find_mismatch
 from faunadb.fql.typecheck.expressions import Inference
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.signatures import DEFINITION_TYPES
@@ -176,7 +176,11 @@ def _check_predicate(site: Site, inference: Inference) -> None:
     elif site.name in SYSTEM_BY_NAME or types.collection(site.name) is not None:
         document = Document(DEFINITION_TYPES.get(site.name, site.name))
         parameters = (document,) * _DOCUMENT_PARAMETERS.get((site.kind, count), 0)
-    _check_lambda(inference, site.text, Function(parameters, None, _PREDICATE_RESULT))
+    _, result = inference.lambda_(node, {}, Function(parameters, None, ANY))
+    # Any other result denies access, so one branch with a Boolean result suffices.
+    mismatch = find_mismatch(types, result, _PREDICATE_RESULT, Use.PASSED)
+    if mismatch is not None:
+        inference.reporter.mismatch(node.body, mismatch)
 
 
 # ---------------------------------------------------------------- collections

@@ -122,12 +122,13 @@ class Inference:
         """Return the types of a lambda and of its body.
 
         `signature` supplies the types of the parameters. Without it, a parameter gets the type that
-        the body requires of it outside any condition.
+        the body requires of it outside any condition or inner lambda, and before any test of it.
         """
         own, variadic = [_THIS], None
         if isinstance(node, nodes.Lambda):
             own, variadic = [parameter.name for parameter in node.parameters], node.variadic
         is_declared = signature is not None
+        self.reporter.lambdas += 1
         if signature is None:
             signature = Function(tuple([self.reporter.parameter() for _ in own]), None, ANY)
         parameters = [signature.parameter(position) for position in range(len(own))]
@@ -139,6 +140,7 @@ class Inference:
                 "Array", signature.parameter(len(own)) if is_known else ANY
             )
         result = self.infer(node.body, inner)
+        self.reporter.lambdas -= 1
         if not is_declared:
             parameters = [self.reporter.required(parameter) for parameter in parameters]
         return function(parameters, None if variadic is None else ANY, result), result
@@ -321,14 +323,24 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
     is_isa = node.operator == "isa"
     for operand, other in ((node.left, node.right), (node.right, node.left)):
         if is_isa and operand is node.left:
-            is_decided = not isinstance(inference.infer(operand, names), Union | Unknown)
+            found = inference.infer(operand, names)
+            is_decided = not isinstance(found, Unknown) and not _has_member(found, other)
         elif isinstance(other, nodes.Literal) and other.value is None:
-            is_decided = inference.infer_conditional(operand, names) == NULL
+            found = inference.infer_conditional(operand, names)
+            is_decided = found == NULL
         else:
             inference.infer(operand, names)
-            is_decided = False
-        if is_decided and (name := _root_variable(operand)) in names:
+            continue
+        # The uses of an undeclared parameter after a test do not show which arguments are valid.
+        is_parameter = isinstance(found, Unknown) and isinstance(operand, nodes.Variable)
+        if (is_decided or is_parameter) and (name := _root_variable(operand)) in names:
             names[name] = ANY
+
+
+def _has_member(type_: Type, module: Any) -> bool:
+    """Return whether a type is a union with a member that the right operand of `isa` names."""
+    names = [getattr(widen(one), "name", None) for one in members(type_)]
+    return isinstance(type_, Union) and isinstance(module, nodes.Variable) and module.name in names
 
 
 def _root_variable(node: Any) -> str:
@@ -359,7 +371,9 @@ def _project(inference: Inference, node: nodes.Project, names: Names) -> Type:
     inner[_THIS] = this if is_known else ANY
     found = record({entry.key: inference.infer(entry.value, inner) for entry in node.entries})
     if element is not None:
-        found = container(given.name if isinstance(given, Container) else "Array", found)
+        may_nest = any(isinstance(one, Unknown | Container | Tuple) for one in members(element))
+        kind = given.name if isinstance(given, Container) else "Array"
+        found = container(kind, ANY if may_nest else found)
     elif not is_known:
         return ANY  # A scalar passes through unchanged.
     return found if given == base else union((found, NULL))
@@ -377,16 +391,19 @@ def _chain(inference: Inference, node: nodes.Chain, names: Names) -> Type:
     else:
         type_ = inference.infer(base, names)
     optional, end = False, base.span[1]
+    conditions = inference.reporter.conditions
     for link in node.links:
         inference.types.work.charge(1 + type_.size // 4)
         if isinstance(link, nodes.Bang):
             type_, optional = without_null(type_), False
             continue
         if link.optional:
+            inference.reporter.conditions = conditions + 1  # Null skips the rest of the chain.
             # Unlike `without_null`, this keeps a missing document, which still has an `id`.
             type_, optional = union([one for one in members(type_) if one != NULL]), True
         type_ = _link(inference, type_, link, names, end)
         end = link.span[1]
+    inference.reporter.conditions = conditions
     return union((type_, NULL)) if optional else type_
 
 

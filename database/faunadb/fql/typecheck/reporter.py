@@ -9,7 +9,7 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
 from faunadb.fql.typecheck.compatibility import Mismatch, Problem, Use, find_mismatch
 from faunadb.fql.typecheck.schema_types import SchemaTypes
-from faunadb.fql.typecheck.static_types import ANY, Record, Type, Unknown
+from faunadb.fql.typecheck.static_types import ANY, NULL, Record, Type, Unknown
 
 _SUGGESTED_ERRORS_MAX = 8
 _CANDIDATES_MAX = 256
@@ -31,16 +31,21 @@ class Reporter:
         self.errors: list[TypeProblem] = []
         self.warnings: list[Diagnostic] = []
         self.conditions = 0
+        self.lambdas = 0  # The number of lambdas around the current code.
         # The types of both branches of each `if`, by the `id()` of its node.
         self.branches: dict[int, tuple[Type, Type]] = {}
-        # By `id()`: the type of an undeclared parameter, `conditions` at its lambda, and the type
-        # that its first unconditional use requires.
+        # By `id()`: the type of an undeclared parameter, the `_depth` of its lambda's body, and the
+        # type that its first use at that depth requires. Deeper code may never run.
         self._parameters: dict[int, tuple[Type, int, Type | None]] = {}
+
+    @property
+    def _depth(self) -> int:
+        return self.conditions + self.lambdas
 
     def parameter(self) -> Type:
         """Return a new unknown type for a parameter, whose uses `expect` then observes."""
         unknown = Unknown(ANY.name)
-        self._parameters[id(unknown)] = unknown, self.conditions, None
+        self._parameters[id(unknown)] = unknown, self._depth, None
         return unknown
 
     def required(self, parameter: Type) -> Type:
@@ -72,7 +77,7 @@ class Reporter:
     def expect(self, node: Any, given: Type, expected: Type, use: Use = Use.PASSED) -> None:
         """Report an error unless `node`, which has the type `given`, can be used as `expected`.
 
-        Each branch of an `if` must fit on its own.
+        Each branch of an `if` must fit on its own. One of them may be null, as in a union.
         """
         if expected == ANY:
             return
@@ -80,12 +85,14 @@ class Reporter:
         if isinstance(node, nodes.If) and id(node) in self.branches:
             then, otherwise = self.branches[id(node)]
             self.conditions += 1
-            self.expect(node.then, then, expected, use)
-            self.expect(node.otherwise, otherwise, expected, use)
+            if then != NULL or otherwise == NULL:
+                self.expect(node.then, then, expected, use)
+            if otherwise != NULL:
+                self.expect(node.otherwise, otherwise, expected, use)
             self.conditions -= 1
             return
-        if use is Use.PASSED and self._parameters.get(id(given)) == (given, self.conditions, None):
-            self._parameters[id(given)] = given, self.conditions, expected
+        if use is Use.PASSED and self._parameters.get(id(given)) == (given, self._depth, None):
+            self._parameters[id(given)] = given, self._depth, expected
         found = find_mismatch(self._types, given, expected, use)
         if found is not None:
             self.mismatch(node, found)

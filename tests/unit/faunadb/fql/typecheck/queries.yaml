@@ -12,6 +12,11 @@ valid:
   - Reader.byId(7).exists() || Reader.byId(1)!.latest.exists()
   - 'let x = if (true) 1; x + 1'
   - 'let x = null; x?.length ?? 0'
+  - 'let x: Null = Book.byId(9); x'
+  - 'let x: Ref<Book | Reader> = Book.byId(1); x.id'
+  - 'let x: Credentials? = null; x'
+  - 'Book.all().take(if (1 < 2) 1 else null).count()'
+  - 'let f: (Int) => Int = n => if (n > 0) n else null; f(1)'
   # Writes
   - 'Reader.create({ name: "B", address: { city: "C" } })'
   - 'Reader.create({ id: "5", name: "B", email: null, address: { city: "C" }, ttl: Time.now().add(1, "day") })'
@@ -30,12 +35,14 @@ valid:
   - Book.byTag("atlas").count()
   - 'Book.byLength({ from: 1.5, to: [100, "Z"] }).count()'
   - 'Loan.byReader(Query.identity(), { to: Time.now() }).count()'
+  - 'Book.byLength({ from: "12", to: [1, 2], label: "x" }).count()'
   - Reader.byName?.("x")
   - 'Book.all({ from: Book.byId(1) }).count()'
   # Unions, narrowing and wildcards
   - 'let f = Book.byId(1)!.format; if (f?.kind == "paper") f.grams else f?.minutes'
   - '[1, "a"].map(x => if (x isa String) x.length else x + 1)'
   - 'let x = 1; if (x isa String) x.length else x'
+  - 'let r = Reader.byId(1)!; if (r.email isa Array) r.email.first() else r.email'
   - 'let x = { a: null }; x.a != null && x.a.length > 0'
   - Note.byId(1)!.mood + Note.byId(1)!["mood"]
   - 'let x: Any = Book.byId(1)!; x.nothing'
@@ -51,6 +58,7 @@ valid:
   - '[1, 2, 3].reduce((a, b) => if (a isa String) a.concat("x") else "#{a}")'
   - '["1"].map(Book.byId).map(.title)'
   - '[[{ a: 1 }]] { a }'
+  - 'let x: Any = [{ a: 1 }]; ([x] { a })[0].length'
   - Math.sum(Book.all().map(.pages)) + FQL.Math.abs(-1)
   - Object.keys(Book.byId(1)!).length
   # Functions
@@ -63,6 +71,9 @@ valid:
   - 'let size = x => if (x isa String) x.length else x * 2; size("a") + size(1)'
   - 'let find = city => Reader.byCity(city); find(null)'
   - 'let later = x => () => x * 2; later(1)()'
+  - 'let scale = (factor, all) => all.map(n => n * factor); scale(null, [])'
+  - 'let f = x => { let twice = () => x * 2; if (x isa Number) twice() else x }; f("a")'
+  - 'let top = n => Reader.byEmail("none").first()?.loans.take(n); top(null)'
   - 'let fallback = x => (x ?? 0) * 2; fallback(null)'
   - lend.definition!.name + Function("total")(1)
   # Definitions, time travel, and a change of the schema
@@ -76,6 +87,7 @@ valid:
   - ['if (after != null) Set.paginate(after) else Book.all()', {after: null}]
   - ['if (hasTag) Book.byTag(filter.tag).count() else 0', {hasTag: false, filter: {}}]
   - ['Book.all().take(options.limit ?? 10)', {options: {}}]
+  - ['Reader.byEmail("none").first()?.update({ name: input.name })', {input: {}}]
   - ['rows.map(row => Book.create({ title: row[0], pages: row[1] }))', {rows: [[A, 1]]}]
 
 # Each mistake is rejected before it runs, with this message.
@@ -142,9 +154,6 @@ mistakes:
   - ['Reader.byTier("gold")', 'Type `"gold"` is not a subtype of']
   - ['Book.byTag(["atlas"])', 'is not a subtype of `String`']
   - ['Loan.byReader(Reader.byId(1)!.id)', 'Type `ID` is not a subtype of `Ref<Reader>`']
-  - ['Book.byLength({ from: "12" })', 'Type `String` is not a subtype of `Int`']
-  - ['Book.byLength({ to: [1, 2] })', 'Type `Int` is not a subtype of `String`']
-  - ['Book.byLength({ from: 1, until: 2 })', 'contains extra field `until`']
   - ['Book.byLength(100)', 'Type `Int` is not a subtype of `{ from: Any, to: Any }`']
   # Functions
   - ['lend(Book.byId(1), Book.byId(1))', 'Type `Ref<Book>` is not a subtype of `Ref<Reader>`']

@@ -49,6 +49,14 @@ def test_mistake_is_rejected_before_it_runs(
     assert "The query failed 1 validation check" == response["data"]["message"]
 
 
+@pytest.mark.parametrize("test", ["n == null", "!(n isa Number)"])
+def test_function_that_validates_its_argument_gets_to_reject_it(
+    store: EngineStore, test: str
+) -> None:
+    text = f"let twice = n => {{ if ({test}) abort('no'); n * 2 }}; twice(null)"
+    assert "abort" == checked(store, text)["data"]["code"]
+
+
 def test_error_points_at_the_field_of_a_write(store: EngineStore) -> None:
     summary = checked(store, 'Book.create({\n  title: "T",\n  pages: "many"\n})')["summary"]
     assert "at *query*:3:10" in summary

@@ -115,6 +115,7 @@ ACCEPTED = [
     field("Array<Ref<Book>>", "[]"),
     role("Token", "create: 't => t.document.tier == t.data.x'"),
     role("Book", "read: 'b => if (b.pages > 1) true'"),
+    role("Book", "read: 'b => if (b.pages > 1) true else b.title'"),
     "Note.definition.delete()",
 ]
 
