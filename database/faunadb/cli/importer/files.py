@@ -102,7 +102,10 @@ def list_files(source: str, credentials_dir: Path | None, ca_file: Path | None) 
 
 def _stored_files(store: CloudObjectStore, only: str) -> Iterator[SourceFile]:
     for key, size_bytes in store.list(""):
-        if key == only if only else not any(map(_is_skipped, key.split("/"))):
+        parts = key.split("/")
+        if parts[-3:-2] == ["collections"] and parts[-1].startswith(parts[-2]):
+            del parts[-2:]  # A collection can have any name.
+        if key == only if only else not any(map(_is_skipped, parts)):
             yield SourceFile(key, size_bytes, partial(store.get_range, key), STORE_READ_BYTES)
 
 
@@ -132,4 +135,5 @@ def _local_file(path: Path, name: str) -> SourceFile:
         with path.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), end - start, start)
 
+    name = os.fsencode(name).decode(errors="backslashreplace")  # Requests and reports need UTF-8.
     return SourceFile(name, path.stat().st_size, read)

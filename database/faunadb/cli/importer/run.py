@@ -4,7 +4,8 @@ Invariant: the batches of a file depend only on its content. Every run therefore
 batches, which is how the server recognizes those that it has already applied.
 """
 
-from collections import deque
+import re
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -25,16 +26,19 @@ from faunadb.cli.importer.splitting import Line, split_records
 from faunadb.cli.importer.target import Target
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
+    FILE_CHANGED,
     RECORDS_MAX,
     BatchImport,
     BatchResult,
     SchemaImport,
     SchemaResult,
 )
+from faunadb.fql.importing.records import exported_id
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
 INCOMPLETE = 3  # The exit status if records were rejected or the verification failed.
+_NUMBERS = re.compile(rb"[0-9]{1,19}")
 
 
 @dataclass(frozen=True)
@@ -110,6 +114,8 @@ class _Loader:
         self._target, self._options, self._source, self._report = target, options, source, report
         self._collections = source.collections - {CREDENTIALS}
         self._schema_lock = Lock()
+        # By collection, and only if the source has credentials.
+        self._rejected_ids = defaultdict[str, set[int]](set)
         self._later_schemas: deque[SchemaResult] = deque()
         try:
             self._schema = self._import_schema(source.schema)
@@ -141,6 +147,12 @@ class _Loader:
             stack.callback(pool.shutdown, cancel_futures=True)
             try:
                 for batch in _batches(self._source.data):
+                    # A credential is sent only when the outcome of every document is known.
+                    is_credential = batch.data.collection == CREDENTIALS
+                    while (
+                        is_credential and pending and pending[0][0].data.collection != CREDENTIALS
+                    ):
+                        self._finish(*pending.popleft(), progress)
                     pending.append((batch, pool.submit(self._send, batch)))
                     if len(pending) > self._options.concurrency:
                         self._finish(*pending.popleft(), progress)
@@ -151,8 +163,13 @@ class _Loader:
                 raise
 
     def _finish(self, batch: _Batch, future: Future[_Outcomes], progress: Progress) -> None:
+        rejected = list(batch.unusable)
         for lines, result in future.result():
             self._report.add(batch.data, lines, result)
+            rejected += [lines[position] for position in result.rejects]
+        if CREDENTIALS in self._source.collections - {batch.data.collection}:
+            ids = (exported_id(line.text) for line in rejected)
+            self._rejected_ids[batch.data.collection] |= {each for each in ids if each is not None}
         for line in batch.unusable:
             self._report.reject(batch.data, line, line.problem)
         while self._later_schemas:
@@ -165,7 +182,17 @@ class _Loader:
         data, sent = batch.data, 0
         while lines := batch.lines[sent:]:
             key = f"{self._options.import_id}/{data.key}/{batch.first + sent}"
-            header = BatchImport(data.collection, key, data.origin, data.columns)
+            header = BatchImport(
+                data.collection,
+                key,
+                data.origin,
+                data.columns,
+                file=f"{self._options.import_id}/{data.file.name}" if data.digest else "",
+                digest=data.digest,
+                rejected_documents=self._rejected_in(lines)
+                if data.collection == CREDENTIALS
+                else {},
+            )
             result = self._evaluate(header, [line.text for line in lines])
             if result.missing_collections:
                 self._create_collections(result.missing_collections)
@@ -174,12 +201,27 @@ class _Loader:
                 sent += result.consumed
         return outcomes
 
+    def _rejected_in(self, lines: Sequence[Line]) -> dict[str, frozenset[int]]:
+        """Return the rejected IDs that occur in `lines`. All of them may not fit in a request."""
+        if not any(self._rejected_ids.values()):
+            return {}
+        numbers = frozenset(int(text) for line in lines for text in _NUMBERS.findall(line.text))
+        return {name: found for name, ids in self._rejected_ids.items() if (found := numbers & ids)}
+
     def _evaluate(self, header: BatchImport, lines: list[bytes]) -> BatchResult:
         if self._options.dry_run:
             return check_batch(self._schema.collections, header, lines)
         try:
             return self._target.import_batch(header, lines)
         except RequestRefused as error:
+            if error.code == FILE_CHANGED:
+                name = header.file.removeprefix(f"{self._options.import_id}/")
+                raise ImportFailed(
+                    f"{name} has changed since its rows were loaded into {header.collection}, and "
+                    "loading it again would duplicate those without an ID. Put only the corrected "
+                    "or new rows into a file with another name. To load every row anyway, pass a "
+                    "new --import-id."
+                ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise
             return BatchResult(consumed=1, rejects={0: error.message})  # too large for a worker

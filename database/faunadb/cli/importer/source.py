@@ -29,18 +29,23 @@ SNIFFED_RECORDS_MAX = 100
 _JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
 _CSV_SUFFIXES = frozenset({"csv", "tsv"})
 _MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
+_NUMBERED_FILE = re.compile(r".+_[0-9]{2}_[0-9]{6}(?=\.)")
 _FILE_NUMBER = re.compile(r"_[0-9]{2}_[0-9]{6}$")
 
 
 @dataclass(frozen=True)
 class DataFile:
-    """A file of records. `key` identifies it in every run, so that its batches are recognized."""
+    """A file of records. `key` identifies it in every run, so that its batches are recognized.
+
+    Only a file of plain rows has a `digest` of its content.
+    """
 
     file: SourceFile
     collection: str
     origin: Origin
     key: str
     columns: dict[str, Literal["Number", "Boolean"]] = field(default_factory=dict)
+    digest: str = ""
 
 
 @dataclass
@@ -83,7 +88,19 @@ def read_export(files: Sequence[SourceFile]) -> Source:
     source.data.sort(key=lambda data: data.collection == CREDENTIALS)
     source.collections |= {data.collection for data in source.data}
     _check_manifests(source, manifests)
+    source.problems += _unread_data_files(files, source.data)
     return source
+
+
+def _unread_data_files(files: Sequence[SourceFile], data: Sequence[DataFile]) -> Iterator[str]:
+    """Yield a problem for each file that is named like a data file, unless it is a copy of one."""
+    stems = {_stem(each.file) for each in data}
+    for file in files:
+        if (found := _NUMBERED_FILE.match(file.base_name)) and found[0] not in stems:
+            yield (
+                f"The file {file.name} was not read. A data file must be in collections/NAME/ and "
+                "end in .jsonl, .ndjson or .json, optionally followed by .gz."
+            )
 
 
 def read_plain(files: Sequence[SourceFile], collection: str) -> Source:
@@ -94,13 +111,14 @@ def read_plain(files: Sequence[SourceFile], collection: str) -> Source:
             source.ignored.append(file.name)
             continue
         # Rows without IDs cannot be matched with documents, so only the same file is resumed.
-        key = f"{file.base_name}/{_digest(file)}"
+        digest = _digest(file)
+        key = f"{file.base_name}/{digest}"
         if file.suffix in _CSV_SUFFIXES:
             with file.open() as (content, _):
                 columns = guess_columns(split_records(content, file.suffix, has_pages=False))
-            source.data.append(DataFile(file, collection, "csv", key, columns))
+            source.data.append(DataFile(file, collection, "csv", key, columns, digest))
         else:
-            source.data.append(DataFile(file, collection, "json", key))
+            source.data.append(DataFile(file, collection, "json", key, digest=digest))
     if not source.data:
         raise ImportFailed("the source has no .csv, .tsv, .json, .jsonl or .ndjson files")
     return source

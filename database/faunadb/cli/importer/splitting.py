@@ -48,7 +48,7 @@ def split_records(content: BinaryIO, suffix: str, *, has_pages: bool) -> Iterato
     """Yield the records of a file. With `has_pages`, `{"data": [...]}` stands for its elements."""
     splitter: _Lines | _Values | _Rows
     if suffix in ("csv", "tsv"):
-        splitter = _Rows(content)
+        splitter = _Rows(content, prefers_tabs=suffix == "tsv")
     elif suffix in ("jsonl", "ndjson"):
         splitter = _Lines(content)
     else:
@@ -189,15 +189,16 @@ class _Values:
 class _Rows:
     """The rows of a CSV file as JSON objects of strings. The first row names the columns."""
 
-    def __init__(self, content: BinaryIO) -> None:
-        self._content, self.line = content, 1
+    def __init__(self, content: BinaryIO, *, prefers_tabs: bool) -> None:
+        self._content, self._prefers_tabs, self.line = content, prefers_tabs, 1
         self._text: list[str] = []  # of the current row
 
     def records(self) -> Iterator[Line]:
         csv.field_size_limit(RECORD_BYTES_MAX // 8)
         lines = self._lines()
         header = next(lines, "")
-        delimiter = max(",;\t", key=header.count)
+        has_tabs = self._prefers_tabs and "\t" in header
+        delimiter = "\t" if has_tabs else max(",;\t", key=header.count)
         reader = csv.reader(chain([header], lines), delimiter=delimiter, strict=True)
         names: list[str] = []
         while True:

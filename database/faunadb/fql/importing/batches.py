@@ -21,6 +21,7 @@ from faunadb.fql.documents import writes
 from faunadb.fql.documents.identities import delete_secrets, has_secrets
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
+    FILE_CHANGED,
     BatchImport,
     BatchResult,
     InvalidRecord,
@@ -76,7 +77,7 @@ def import_batch(
         raise QueryError(
             "invalid_request", f"The collection {batch.collection[:80]!r} does not exist."
         )
-    receipt_id = _receipt_id(definition, batch, lines)
+    receipt_id = _receipt_id(definition, [batch.key, batch.origin], lines)
     receipt = view.get(_RECEIPTS, receipt_id)
     result = BatchResult() if receipt is None else _stored_result(receipt)
     rejected = list(result.rejects)
@@ -89,19 +90,30 @@ def import_batch(
     if missing := writer.decoder.values.missing_collections:
         return BatchResult(missing_collections=sorted(missing)[:MISSING_COLLECTIONS_MAX])
     result.notes = writer.notes.all()
+    if batch.file and writer.has_generated_ids:
+        _require_unchanged_file(view, definition, batch)
     if receipt is None or len(result.rejects) < len(rejected):
-        fields: Fields = {
-            "name": definition.name,
-            "result": msgspec.msgpack.encode(result),
-            "ttl": Time.from_micros(view.snapshot_ts + RECEIPT_DAYS * 86_400_000_000),
-        }
-        view.catalog.put_definition(_RECEIPTS, receipt_id, fields)
+        _put_receipt(view, definition, receipt_id, {"result": msgspec.msgpack.encode(result)})
     return result
 
 
-def _receipt_id(coll: CollectionDefinition, batch: BatchImport, lines: Sequence[bytes]) -> int:
-    """Hash a batch. A collection that was deleted and created again has another ID."""
-    header = msgspec.json.encode([coll.id, batch.key, batch.origin])
+def _require_unchanged_file(view: View, coll: CollectionDefinition, batch: BatchImport) -> None:
+    """Record the digest of the batch's file, or raise `QueryError` if another one is recorded."""
+    receipt_id = _receipt_id(coll, [batch.file], ())
+    if (receipt := view.get(_RECEIPTS, receipt_id)) is None:
+        _put_receipt(view, coll, receipt_id, {"digest": batch.digest})
+    elif receipt.data["digest"] != batch.digest:
+        raise QueryError(FILE_CHANGED, "Rows without IDs were imported from another version.")
+
+
+def _put_receipt(view: View, coll: CollectionDefinition, receipt_id: int, fields: Fields) -> None:
+    ttl = Time.from_micros(view.snapshot_ts + RECEIPT_DAYS * 86_400_000_000)
+    view.catalog.put_definition(_RECEIPTS, receipt_id, {"name": coll.name, **fields, "ttl": ttl})
+
+
+def _receipt_id(coll: CollectionDefinition, names: list[str], lines: Sequence[bytes]) -> int:
+    """Hash a batch or a file name. A collection that was created again has another ID."""
+    header = msgspec.json.encode([coll.id, *names])
     digest = hashlib.sha256(b"\n".join([header, *lines])).digest()
     return int.from_bytes(digest[:8]) >> 1
 
@@ -132,6 +144,7 @@ class _BatchWriter:
         shapes = collection_shapes(rt.schema.collections.values())
         self.decoder = RecordDecoder(batch, shapes, cache(partial(_definition_id, rt)))
         self.notes = Notes(result.notes)
+        self.has_generated_ids = False
 
     def add(self, position: int, line: bytes) -> None:
         self.notes.position = position
@@ -144,13 +157,14 @@ class _BatchWriter:
 
     def _add(self, record: Record) -> None:
         view, coll, result = self._view, self._definition.id, self._result
-        if record.ttl is not None and record.ttl.nanos <= view.snapshot_ts * 1000:
-            result.expired += 1
-            self.notes.add(NoteKind.EXPIRED)
-            return
+        # An expired record is compared too, because its credential must not apply to another one.
         if record.id is not None and (existing := self._find(record.id)) is not None:
             _require_same(existing, record)
             result.existing += 1
+            return
+        if record.ttl is not None and record.ttl.nanos <= view.snapshot_ts * 1000:
+            result.expired += 1
+            self.notes.add(NoteKind.EXPIRED)
             return
         doc_id = view.free_id(coll) if record.id is None else record.id
         try:
@@ -160,7 +174,8 @@ class _BatchWriter:
             self._rt.epoch += 1
             raise InvalidRecord(_reason(error)) from None
         if record.id is not None and self._may_have_secrets:
-            delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=True)
+            delete_secrets(self._rt, Ref(coll, doc_id), is_new=True, is_imported=record.is_exported)
+        self.has_generated_ids |= record.id is None
         result.imported += 1
         if ttl is not None:
             expiry_us = min(ttl.micros, 2**63 - 1)

@@ -14,6 +14,7 @@ RECORDS_MAX = 1000  # per batch
 EXAMPLES_MAX = 5  # per note
 NOTES_MAX = 200  # Further notes are merged by kind and lose their subject.
 CREDENTIALS = "Credential"
+FILE_CHANGED = "file_changed"  # an error code
 
 # "snapshot" and "query" records are exported documents in any format, and those of "query" may
 # include computed fields. "json" and "csv" records are plain rows, and those of "csv" hold strings.
@@ -34,13 +35,20 @@ class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"
 class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="documents"):
     """The header of a batch. The same `key`, collection and records are applied only once.
 
-    `columns` has the type to assume for each CSV column that the schema does not declare.
+    - `columns` has the type to assume for each CSV column that the schema does not declare.
+    - `file` and `digest` identify a file of plain rows and its content. Once a row has received a
+      generated ID, such rows are refused for the same `file` with another `digest`.
+    - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
+      document may have the ID.
     """
 
     collection: str
     key: str
     origin: Origin = "snapshot"
     columns: dict[str, Literal["Number", "Boolean"]] = {}
+    file: str = ""
+    digest: str = ""
+    rejected_documents: dict[str, frozenset[int]] = {}
 
 
 class NoteKind(StrEnum):

@@ -58,6 +58,15 @@ def exported_collection(json: object) -> str | None:
     return None
 
 
+def exported_id(line: bytes) -> int | None:
+    """Return the ID of the document on a line, or None if that cannot be read."""
+    try:
+        json = _unwrapped(_decode_json(line))
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+    return parse_id(json.get("id")) if type(json) is dict else None
+
+
 def _unwrapped(json: Any) -> Any:
     """Remove the tags that enclose a whole document. `@object` marks a field that begins with @."""
     for tag in ("@doc", "@object"):
@@ -85,6 +94,11 @@ class RecordDecoder:
         self._type = ObjectOf(types, ANY if self._shape.is_open else None)
         self._members = {name: Expected(field_type) for name, field_type in types.items()}
         self._columns = {name: Expected(Scalar(text)) for name, text in batch.columns.items()}
+        self._rejected_ids = {
+            collections[name].id: ids
+            for name, ids in batch.rejected_documents.items()
+            if name in collections
+        }
         self.values = ValueDecoder(collections, find_definition)
 
     def _resolve(self, name: str) -> int:
@@ -174,6 +188,8 @@ class RecordDecoder:
         owner = fields.get("document")
         if not isinstance(owner, Ref) or owner.coll < USER_COLLECTION_MIN:
             raise InvalidRecord("`document` is not a reference into a user-defined collection")
+        if owner.id in self._rejected_ids.get(owner.coll, ()):
+            raise InvalidRecord("its document was rejected, and another one may have that ID")
         if owner.coll == DELETED_COLLECTION_ID:
             self.values.notes.append((NoteKind.DELETED_COLLECTION, ".document"))
         if unknown := sorted(fields.keys() - {"document", "data", "hashed_password"}):

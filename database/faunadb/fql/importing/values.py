@@ -43,6 +43,8 @@ from faunadb.model.values import LONG_MAX, LONG_MIN, Ref, Uuid, Value
 
 # No collection ever has this ID, so a reference to it behaves like one into a deleted collection.
 DELETED_COLLECTION_ID = USER_COLLECTION_MAX + 1
+# Each nested value copies its parent's path, so an unbounded one would take quadratic space.
+_PATH_CHARACTERS_MAX = 200
 _EXACT_INTEGER_MAX = 2**53  # in JavaScript
 _TIME_OR_DATE = re.compile(r"\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\d(\.\d+)?Z)?", re.ASCII)
 _UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
@@ -161,13 +163,13 @@ class ValueDecoder:
                     return self._tagged_container(key, content, path)
             return self.tagged_fields(json, path)
         if kind is list:
-            inner = f"{path}[]"
+            inner = f"{path[:_PATH_CHARACTERS_MAX]}[]"
             return [item if type(item) is str else self.tagged(item, inner) for item in json]
         return _number(json)
 
     def tagged_fields(self, json: dict[str, Any], path: str) -> dict[str, Value]:
         """Decode the fields of an object, which is modified."""
-        has_nulls = False
+        has_nulls, path = False, path[:_PATH_CHARACTERS_MAX]
         for key, item in json.items():
             if item is None:
                 has_nulls = True
@@ -229,6 +231,7 @@ class ValueDecoder:
     def untagged_fields(
         self, json: dict[str, Any], members: Mapping[str, Expected], rest: Expected, path: str
     ) -> dict[str, Value]:
+        path = path[:_PATH_CHARACTERS_MAX]
         return {
             key: self.untagged(item, members.get(key, rest), f"{path}.{key}")
             for key, item in json.items()
@@ -257,11 +260,13 @@ class ValueDecoder:
         return text
 
     def _array(self, json: list[Any], expected: Expected, path: str) -> Value:
+        inner = f"{path[:_PATH_CHARACTERS_MAX]}[]"
+
         def decode(types: list[Expected]) -> Value:
             if len(types) != len(json):
                 types = (types if len(types) == 1 else [UNDECLARED]) * len(json)
             pairs = zip(json, types, strict=True)
-            return [self.untagged(item, each, f"{path}[]") for item, each in pairs]
+            return [self.untagged(item, each, inner) for item, each in pairs]
 
         return self._first_admitted(expected.arrays, decode, [UNDECLARED])
 
