@@ -93,7 +93,9 @@ def apply_steps(data: Fields, steps: Iterable[Step]) -> Fields:
             case Drop(path=path):
                 data = _without(data, path)
             case Move(source=source, target=target):
-                data = _put(_without(data, source), target, _get(data, source))
+                value = _get(data, source)
+                if value is not None:
+                    data = _put(_without(data, source), target, value)
             case Split():
                 data = _split(data, step)
             case MoveConflicts(into=into):
@@ -150,16 +152,13 @@ def _unused_name(name: str, taken: Fields) -> str:
 
 
 def _put(data: Fields, path: FieldPath, value: Value) -> Fields:
-    """Set `path` to `value`, renaming an existing field there by prefixing `_`.
-
-    If `value` is None, the path is left empty.
-    """
+    """Set `path` to `value`, renaming an existing field there by prefixing `_`."""
     before = _get(data, path)
     if before is not None:
         parent = _get(data, path[:-1])
         assert isinstance(parent, dict)
         data = _with(data, (*path[:-1], _unused_name(path[-1], parent)), before)
-    return _without(data, path) if value is None else _with(data, path, value)
+    return _with(data, path, value)
 
 
 def _get(data: Value, path: FieldPath) -> Value:

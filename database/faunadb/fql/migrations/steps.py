@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import msgspec
 
-from faunadb.fql.migrations.lineage import Field, Lineage, Operation
-from faunadb.model.field_types import FieldType
+from faunadb.fql.migrations.lineage import Field, Lineage, Operation, Wildcard
+from faunadb.model.field_types import FieldType, admits
 from faunadb.model.migration_steps import (
     Add,
     Drop,
@@ -58,6 +58,9 @@ def build_steps(lineage: Lineage, evaluate: Callable[[FillValue], Value]) -> Ite
                 yield Drop(paths[0])
             case "move":
                 yield Move(paths[0], paths[1])
+                field = operands[1].field
+                if admits(field.initial_type, None) and not field.initial_members:
+                    yield from _set_aside_wildcard_value(lineage, operation, None)
                 if (refilled := _refilled_source(operation)) is not None:
                     yield Add(paths[0], refilled.initial_type, fill(paths[0], refilled))
             case "split":
@@ -67,10 +70,28 @@ def build_steps(lineage: Lineage, evaluate: Callable[[FillValue], Value]) -> Ite
                 for target, spill in pairwise(operands[1:]):
                     values = fill(target.path, target.field), fill(spill.path, spill.field)
                     yield Split(target.path, spill.path, target.field.initial_type, *values)
+                yield from _set_aside_wildcard_value(lineage, operation, values[1])
             case "move_conflicts":
                 yield MoveConflicts(paths[0])
             case "move_wildcard":
                 yield MoveWildcard(paths[0], _defined_names(operation))
+
+
+def _set_aside_wildcard_value(
+    lineage: Lineage, operation: Operation, default: Value
+) -> Iterator[Step]:
+    """Yield the step that replaces a value of the wrong type at the last target with `default`.
+
+    A document without the source can have such a value if a wildcard allowed it. The value is kept
+    under a name with the prefix `_`. The step also prevents the reuse of the source's indexes,
+    which lack the values that stay.
+    """
+    target = operation.operands[-1]
+    if operation.wildcard is not Wildcard.ABSENT and not target.ancestors:
+        spill = f"_{target.path[0]}"
+        while spill in lineage.document.members:
+            spill = f"_{spill}"
+        yield Split(target.path, (spill,), target.field.initial_type, default)
 
 
 def build_summaries(lineage: Lineage) -> Iterator[StepSummary]:

@@ -170,15 +170,29 @@ cases:
             { backfill: { field: ".note", value: "''" } }, { backfill: { field: ".ratio", value: "0.0" } }] })
     fails: invalid_schema
 
-  # A move clears its target even in a document that lacks the source.
+  # In a document that lacks the source of a move, a value at the target stays if it has the type.
   - queries:
-      - 'Memo.definition.update({ fields: { a: { signature: "Int?" } }, wildcard: "Any" })'
-      - 'Memo.create({ b: "other" })'
+      - >-
+        Memo.definition.update({ fields: { a: { signature: "Int?" } }, wildcard: "Any",
+          indexes: { by: { terms: [{ field: ".a" }] } } })
+      - '[{ id: 1, b: "other" }, { id: 2, b: 7 }, { id: 3, a: 7, b: 8 }].map(Memo.create)'
       - >-
         Memo.definition.update({ fields: { a: null, b: { signature: "Int?" } },
+          indexes: { by: { terms: [{ field: ".b" }] } },
           migrations: [{ move: { field: ".a", to: ".b" } }] })
-      - 'Memo.all().first()!.data'
-    is: {_b: other}
+      - '[Memo.all().map(.data).toArray(), Memo.by(7).count()]'
+    is: [[{_b: other}, {b: 7}, {b: 7, _b: 8}], 2]
+
+  # The same holds for the targets of a split.
+  - queries:
+      - 'Memo.definition.update({ fields: { a: { signature: "Int | String?" } }, wildcard: "Any" })'
+      - '[{ id: 1, b: 7 }, { id: 2, c: "s" }, { id: 3, c: true }].map(Memo.create)'
+      - >-
+        Memo.definition.update({
+          fields: { a: null, b: { signature: "Int?" }, c: { signature: "String?" } },
+          migrations: [{ split: { field: ".a", to: [".b", ".c"] } }] })
+      - 'Memo.all().map(.data).toArray()'
+    is: [{b: 7}, {c: s}, {_c: true}]
 
   # The source of a split must be in the live schema, even if a target replaces its parent.
   - queries:
