@@ -103,7 +103,7 @@ def test_export_is_read_from_an_object_store(shared_cluster: Cluster, tmp_path: 
         options = "--database", "stored", "--credentials-dir", str(s3.credentials)
         one_file = s3.url("exports/shop/7/collections/A/A_01_000000.jsonl.gz")
 
-        assert "Imported 1 documents" in run_import(member, tmp_path, one_file, *options)
+        assert "Imported 1 document and" in run_import(member, tmp_path, one_file, *options)
         run_import(member, tmp_path, s3.url("exports/shop"), *options)
 
     assert 101 == query(member, "stored", "A.all().count()")

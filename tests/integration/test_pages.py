@@ -221,8 +221,8 @@ def test_demo_tutorial(tmp_path: Path) -> None:
 def test_import_guide(tmp_path: Path) -> None:
     output = run_page("how-to/import.md", tmp_path)
 
-    assert "would import 2 documents and 1 schema items" in output
-    assert "Imported 2 documents and 1 schema items" in output
+    assert "would import 2 documents and 1 schema item" in output
+    assert "Imported 2 documents and 1 schema item" in output
     assert '{"data":true' in output
     assert '{"name":"saw","price":19.5,"zip":"01234"}' in output
 

@@ -65,7 +65,10 @@ export function ReviewDialog(props: ReviewProps) {
           </div>
         </Notice>
       ) : (
-        <Notice tone="success">The schema is valid.</Notice>
+        <Notice tone="success">
+          The schema can be pushed. Names and types in its indexes and code are checked only in a
+          database that is typechecked.
+        </Notice>
       )}
       {hasStaged && <Notice tone="warning">This replaces the schema that is staged now.</Notice>}
       <h3>Effect</h3>

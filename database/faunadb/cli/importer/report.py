@@ -40,10 +40,10 @@ _NOTES = {
     NoteKind.COMPUTED_DROPPED: "{count} of the computed field {subject}, not stored",
     NoteKind.GUESSED_REFERENCE: "{count} in {subject} guessed to be a reference",
     NoteKind.GUESSED_TYPE: "{count} with a guessed type: {subject}",
-    NoteKind.KEPT_STRING: "{count} in {subject} like a time or date, guessed to be a string "
-    "because the schema declares no type",
-    NoteKind.KEPT_OBJECT: "{count} in {subject} like a reference to an unknown collection, "
-    "guessed to be an object",
+    NoteKind.KEPT_STRING: "{count} in {subject} kept as a string, although it resembles a time or "
+    "date, because the schema declares no type",
+    NoteKind.KEPT_OBJECT: "{count} in {subject} kept as an object, although it resembles a "
+    "reference, because its collection is unknown",
     NoteKind.INEXACT_NUMBER: "{count} in {subject} above 2^53, which JavaScript may have rounded",
     NoteKind.NOT_METADATA: "{count} with a value that cannot be the document's {subject}, stored "
     "as data.{subject}",
@@ -151,13 +151,18 @@ class Report:
             yield _printable(f"Note: {collection}{': ' if collection else ''}{text}{place}")
         for name in self.ignored:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
+        if not self.rejected_count and self._rejects_path.is_file():
+            yield f"Note: Nothing was rejected. {self._rejects_path} is from an earlier import."
         for problem in self.problems:
             yield _printable(f"Problem: {problem}")
         if self.rejected_count:
             yield f"Problem: {self.rejected_count:,} rejected; see {self._rejects_path}"
         imported = sum(counts.imported for counts in self.counts.values())
         repeated = sum(counts.repeated for counts in self.counts.values())
-        what = f"{imported:,} documents and {self.definitions_count:,} schema items"
+        what = " and ".join(
+            f"{count:,} {noun}{'' if count == 1 else 's'}"
+            for count, noun in ((imported, "document"), (self.definitions_count, "schema item"))
+        )
         if self._is_dry_run:
             yield f"Dry run: would import {what}. Nothing was written."
             return

@@ -172,8 +172,8 @@ def test_simple_format_without_types_reports_each_guess(importer, folder):
     assert [{"@time": WHEN}, {"@double": "NaN"}] == [found["either"], found["x"]]
     for text in (
         "1 in .shelf guessed to be a reference",
-        "1 in .bought like a time or date",
-        "1 in .other like a reference",
+        "1 in .bought kept as a string, although it resembles a time or date",
+        "1 in .other kept as an object, although it resembles a reference",
         "1 in .gone referring to a deleted collection",
         "guessed type: .either as Time",
     ):

@@ -149,9 +149,10 @@ def test_second_run_tries_only_the_rejected_rows_again(importer, folder):
         assert [4, 5] == [each["line"] for each in importer.rejects()]
     importer.store.data("A.definition.update({constraints: []})")
 
-    importer.run(*source)
+    result = importer.run(*source)
 
     assert [0, 1, 2, 3] == numbers(importer)
+    assert "import-rejects.jsonl is from an earlier import" in result.stdout
 
 
 def test_batch_with_many_writes_is_split_at_the_same_places_in_every_run(
