@@ -97,9 +97,13 @@ def _read_source(options: Options) -> Source:
     if Path(options.source).resolve() == options.rejects.resolve():
         raise ImportFailed("the source is the rejects file; choose another with --rejects")
     files = [file for file in files if len(files) == 1 or file.base_name != options.rejects.name]
-    if options.no_schema or options.schema:
+    with_schema = not (options.no_schema or options.schema)
+    if not with_schema:
         files = [file for file in files if not file.name.endswith(".fsl")]
-    source = read_plain(files, options.collection) if options.collection else read_export(files)
+    if options.collection:
+        source = read_plain(files, options.collection)
+    else:
+        source = read_export(files, with_schema=with_schema)
     if options.schema:
         source.schema = read_schema(list_files(options.schema, *access))
         if not source.schema:

@@ -60,7 +60,7 @@ class Source:
     problems: list[str] = field(default_factory=list)
 
 
-def read_export(files: Sequence[SourceFile]) -> Source:
+def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:
     """Classify the files of an export. Raises `ImportFailed` if it is not one."""
     if marker := next((file for file in files if file.base_name == INCOMPLETE_FILE), None):
         raise ImportFailed(
@@ -87,7 +87,7 @@ def read_export(files: Sequence[SourceFile]) -> Source:
     source.data = _with_real_names(source.data, manifests)
     source.data.sort(key=lambda data: data.collection == CREDENTIALS)
     source.collections |= {data.collection for data in source.data}
-    _check_manifests(source, manifests)
+    _check_manifests(source, manifests, with_schema=with_schema)
     source.problems += _unread_data_files(files, source.data)
     return source
 
@@ -202,12 +202,13 @@ def _with_real_names(files: list[DataFile], manifests: list[dict[str, Any]]) -> 
     return [replace(data, collection=names.get(data.collection, data.collection)) for data in files]
 
 
-def _check_manifests(source: Source, manifests: list[dict[str, Any]]) -> None:
+def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_schema: bool) -> None:
     parts = [manifest for manifest in manifests if "part" in manifest]
     for group in (parts, [manifest for manifest in manifests if "part" not in manifest]):
         if len({str((each.get("export_id"), each.get("snapshot_ts"))) for each in group}) > 1:
             raise ImportFailed("the source holds several exports; pass the folder of one of them")
     names = {data.file.base_name for data in source.data}
+    names |= {posixpath.basename(path) for path in source.schema}
     for manifest in manifests:
         source.collections |= set(_strings(manifest.get("collections")))
         if isinstance(counts := manifest.get("document_counts"), dict):
@@ -215,7 +216,8 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]]) -> None:
         source.problems += [
             f"The manifest lists the file {key}, which is missing."
             for key in _strings(manifest.get("object_keys"))
-            if "collections/" in key and key.rpartition("/")[2] not in names
+            if ("collections/" in key or (with_schema and key.endswith(".fsl")))
+            and posixpath.basename(key) not in names
         ]
     source.collections |= source.document_counts.keys()
     parts_count = max(_integers(parts, "total_parts"), default=0)

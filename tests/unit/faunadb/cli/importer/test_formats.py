@@ -208,6 +208,7 @@ def test_credentials_in_the_simple_format_work(importer, folder):
     [
         ("manifest.json", {"document_counts": {"A": 2}}, "lists 2 documents, but the files have 1"),
         ("manifest.json", {"object_keys": ["x/collections/A/A_01_000000.jsonl"]}, "is missing"),
+        ("manifest.json", {"object_keys": ["schema/roles.fsl"]}, "roles.fsl, which is missing"),
         ("metadata_00.json", {"part": 0, "total_parts": 2}, "has 2 parts, but 1"),
         ("metadata_00.json", {"part": 0, "total_parts": 1, "files_count": 2}, "2 data files"),
     ],
