@@ -26,8 +26,10 @@ from faunadb.fql.typecheck.static_types import (
     Document,
     Function,
     Overloads,
+    Record,
     Type,
     Unknown,
+    record,
     type_text,
     union,
 )
@@ -172,7 +174,7 @@ def _check_predicate(site: Site, inference: Inference) -> None:
     if site.kind == "call":
         function = types.function(site.name)
         declared = () if function is None else _declared(inference, function).parameters
-        parameters = declared if len(declared) == count else ()
+        parameters = tuple(map(_with_other_fields, declared)) if len(declared) == count else ()
     elif site.name in SYSTEM_BY_NAME or types.collection(site.name) is not None:
         document = Document(DEFINITION_TYPES.get(site.name, site.name))
         parameters = (document,) * _DOCUMENT_PARAMETERS.get((site.kind, count), 0)
@@ -181,6 +183,13 @@ def _check_predicate(site: Site, inference: Inference) -> None:
     mismatch = find_mismatch(types, result, _PREDICATE_RESULT, Use.PASSED)
     if mismatch is not None:
         inference.reporter.mismatch(node.body, mismatch)
+
+
+def _with_other_fields(parameter: Type) -> Type:
+    """Return the type of an argument, which may have more fields than its parameter declares."""
+    if isinstance(parameter, Record):
+        return record(dict(parameter.fields), parameter.rest or ANY)
+    return parameter
 
 
 # ---------------------------------------------------------------- collections

@@ -116,6 +116,9 @@ ACCEPTED = [
     role("Token", "create: 't => t.document.tier == t.data.x'"),
     role("Book", "read: 'b => if (b.pages > 1) true'"),
     role("Book", "read: 'b => if (b.pages > 1) true else b.title'"),
+    function("order => order.size", "({ size: Int }) => Int")
+    + "\n"
+    + role("f", "call: 'order => order.owner == Query.identity()'"),
     "Note.definition.delete()",
 ]
 
