@@ -2,7 +2,7 @@
 
 Note: a partitioned member still responds. A member that reports no leader is therefore used only
 while the client has no member list at all. After that, its responses neither update the list nor
-mark its endpoint as healthy.
+mark its endpoint as healthy. If another member does report a leader, the endpoint is tried last.
 """
 
 from collections.abc import Callable, Generator
@@ -40,6 +40,7 @@ def discover(
     result, probed = DiscoveryResult(), set[str]()
     deadline = now() + connect_s
     leader_known = False  # A member list that names a leader was already adopted.
+    without_leader: list[str] = []
     while remaining := [
         candidate for candidate in directory.discovery_order() if candidate not in probed
     ]:
@@ -58,6 +59,8 @@ def discover(
             directory.record_failure(endpoint, now(), since=started)
             continue
         directory.record_cluster_time(cluster.time_us)
+        if not cluster.has_leader:
+            without_leader.append(endpoint)
         if cluster.has_leader or directory.cluster is None:
             directory.record_success(endpoint, now(), now() - started)
         if (cluster.has_leader and not leader_known) or directory.cluster is None:
@@ -67,6 +70,8 @@ def discover(
             result.cluster = cluster
         if first:
             break
+    for endpoint in without_leader if leader_known else ():
+        directory.record_failure(endpoint, now())
     return result
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import msgspec
 import pytest
 
 from fauna_client import (
@@ -27,7 +28,7 @@ from fauna_client import (
 from fauna_client.discovery import discover
 from fauna_client.endpoints import Cluster, EndpointDirectory, Member
 from fauna_client.retry import READ_TIMEOUT_S, execute_query
-from fauna_client.steps import NoResponse, NotSent, Outcome, Send
+from fauna_client.steps import NoResponse, NotSent, Outcome, Responded, Send
 from fauna_client.transport import new_call, request_arguments
 from support.fake_member import FakeMember, error, members, ok
 
@@ -393,15 +394,27 @@ def test_member_without_leader_is_tried_last(servers: list[FakeMember]) -> None:
     """Such a member responds to discovery requests but would leave queries waiting."""
     servers[0].leader = None
     with Client(endpoints=[servers[0].url, servers[1].url], query_timeout=HANG_S) as client:
+        wait_until(lambda: client._core.directory.order()[2:] == [servers[0].url])
+        for _ in range(20):
+            client.query("1")
 
-        def is_avoided() -> bool:
-            """Return whether 20 queries all avoid the member, which requires discovery first."""
-            servers[0].requests.clear()
-            for _ in range(20):
-                client.query("1")
-            return not servers[0].requests
+    assert [] == servers[0].requests
 
-        wait_until(is_avoided)
+
+@pytest.mark.parametrize("others_have_leader", [True, False])
+def test_nearest_member_is_demoted_if_only_it_has_lost_the_leader(others_have_leader: bool) -> None:
+    directory, now_s = EndpointDirectory(["http://near", "http://far"]), 1.0
+    directory.record_success("http://near", now_s, latency_s=0.001)
+    directory.record_success("http://far", now_s, latency_s=0.1)
+    steps, outcome = discover(directory, lambda: now_s, 5.0), None
+    with contextlib.suppress(StopIteration):
+        while True:
+            is_far = steps.send(outcome).endpoint == "http://far"
+            now_s += 0.1 if is_far else 0.001
+            member = Member(1, "far", "http://far", "voter", is_far and others_have_leader)
+            outcome = Responded(200, msgspec.json.encode(Cluster("c", 3, 0, (member,))))
+
+    assert ("http://far" if others_have_leader else "http://near") == directory.order()[0]
 
 
 def test_threads_share_one_client(server: FakeMember) -> None:

@@ -106,4 +106,5 @@ def test_language_has_no_cache_that_is_bounded_only_in_entries() -> None:
 
     found = {name for path in sources for name in decorated.findall(path.read_text())}
 
-    assert {"_cipher", "type_names", "_unicode_ranges", "global_members"} == found
+    of_the_library = {"definition_type", "_parsed"}  # system collections and built-in signatures
+    assert {"_cipher", "type_names", "_unicode_ranges", "global_members", *of_the_library} == found
