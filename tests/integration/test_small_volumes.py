@@ -9,6 +9,7 @@ import random
 import string
 import subprocess
 import sys
+import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -234,9 +235,9 @@ def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None
         leader = members.leader()
         query(leader, 'Collection.create({name: "A", history_days: 0}).name')
         query(leader, "Set.sequence(0, 100).forEach(n => A.create({id: n + 1, b: b}))", b=BLOB)
-        query(leader, "A.all().take(30).forEach(.delete())")
+        query(leader, "A.all().take(50).forEach(.delete())")
         wait_until(
-            lambda: leader.admin("/compaction").body["expected_bytes"] < 7.5 * MIB,
+            lambda: leader.admin("/compaction").body["expected_bytes"] < 5.5 * MIB,
             "the deleted documents are removed",
         )
         leader = members.leader()
@@ -249,13 +250,14 @@ def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None
             while command.poll() is None:
                 assert query(leader, "A.create({}).id").data
                 written += 1
+                time.sleep(0.005)  # or a fast machine writes as much as the compaction frees
             lines = command.communicate()[0].splitlines()
 
         assert (0, 3) == (command.returncode, sum("compacted from" in line for line in lines))
         assert lines[-1].startswith(f"member {leader.address.id}: compacted")
         for member in members.members:
             assert member.status()["disk"]["state_bytes"] < 9.5 * MIB
-            assert 70 + written == query(member, "A.all().count()").data
+            assert 50 + written == query(member, "A.all().count()").data
 
 
 @pytest.mark.extended
