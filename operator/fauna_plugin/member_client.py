@@ -12,6 +12,7 @@ from typing import Any
 
 import httpx
 
+from fauna_operator.model.secret_data import secret_data
 from fauna_plugin.kubectl import Kubectl, Object, Refused
 
 CLIENT_PORT, ADMIN_PORT = 8443, 8444
@@ -83,7 +84,7 @@ def _pinned_context(certificate: str) -> ssl.SSLContext:
 
 
 def _admin_context(secret: Object) -> ssl.SSLContext:
-    data = {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
+    data = secret_data(secret)
     context = ssl.create_default_context(cadata=data["ca.crt"].decode())
     with tempfile.TemporaryDirectory() as directory:  # `ssl` can load keys only from files
         for name in ("tls.crt", "tls.key"):

@@ -18,6 +18,8 @@ from urllib.parse import urlsplit
 import click
 from click.core import ParameterSource
 
+from faunadb.cli.options import option_group
+
 if TYPE_CHECKING:
     import httpx
 
@@ -136,7 +138,7 @@ database_option = click.option(
     "database of the secret.",
 )
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
-_OPTIONS = (
+_add_options = option_group(
     click.option(
         "--endpoint",
         default=ENDPOINT_DEFAULT,
@@ -185,10 +187,7 @@ def connection_options(command: Callable[..., Any]) -> Callable[..., Any]:
         )
         return command(*arguments, connection=connection, **options)
 
-    decorated: Callable[..., Any] = with_connection
-    for option in reversed(_OPTIONS):
-        decorated = option(decorated)
-    return decorated
+    return _add_options(with_connection)
 
 
 def _read_secret(secret: str, path: Path | None) -> str:

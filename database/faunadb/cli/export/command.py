@@ -6,7 +6,6 @@ Note: `faunadb serve` imports this module, so the implementation is imported onl
 import signal
 import sys
 import time
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -14,31 +13,15 @@ from typing import Any
 import click
 
 from faunadb.cli.connection import Connection, connection_options
+from faunadb.cli.options import option_group, store_access_options
 
 RETRY_S_MAX = 120.0  # for each request
 LIVE_INTERVAL_S, LOG_INTERVAL_S = 0.1, 5.0
-_OPTIONS = (
+export_options = option_group(
     click.argument("destination"),
     click.option("--gzip", "compress", is_flag=True, help="Compress the files of documents."),
-    click.option(
-        "--credentials-dir",
-        type=click.Path(exists=True, file_okay=False, path_type=Path),
-        help="Directory with the object store's credential files, as for `faunadb backup`. Without "
-        "it, the credentials of the environment are used.",
-    ),
-    click.option(
-        "--store-ca-file",
-        type=click.Path(exists=True, dir_okay=False, path_type=Path),
-        help="PEM file with additional CA certificates for the object store's endpoint.",
-    ),
+    store_access_options,
 )
-
-
-def export_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the arguments of `run_export`, other than the connection, to a command."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
 
 
 @click.command()

@@ -11,8 +11,9 @@ from typing import Any, NoReturn
 import click
 
 from faunadb.cli.connection import Connection, connection_options
+from faunadb.cli.options import option_group, store_access_options
 
-_OPTIONS = (
+import_options = option_group(
     click.argument("source"),
     click.option(
         "--collection",
@@ -61,25 +62,8 @@ _OPTIONS = (
         metavar="SECONDS",
         help="Time for which a request is retried while the cluster is unavailable.",
     ),
-    click.option(
-        "--credentials-dir",
-        type=click.Path(exists=True, file_okay=False, path_type=Path),
-        help="Directory with the object store's credential files, as for `faunadb backup`. "
-        "Without it, the credentials of the environment are used.",
-    ),
-    click.option(
-        "--store-ca-file",
-        type=click.Path(exists=True, dir_okay=False, path_type=Path),
-        help="PEM file with additional CA certificates for the object store's endpoint.",
-    ),
+    store_access_options,
 )
-
-
-def import_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add SOURCE and the options that `run` takes to a command."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
 
 
 def run(

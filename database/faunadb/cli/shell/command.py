@@ -2,7 +2,6 @@
 
 import os
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 import click
 
 from faunadb.cli.connection import Connection, connection_options
+from faunadb.cli.options import option_group
 
 INTERRUPTED = 130
 
@@ -30,7 +30,7 @@ class ShellOptions:
             raise click.UsageError("pass the query either as an argument or with --command")
 
 
-_OPTIONS = (
+shell_options = option_group(
     click.argument("query", required=False),
     click.option("-c", "--command", metavar="QUERY", help="The same as the argument QUERY."),
     click.option(
@@ -53,13 +53,6 @@ _OPTIONS = (
     ),
     click.option("--no-history", is_flag=True, help="Do not read or write the history file."),
 )
-
-
-def shell_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the argument QUERY and the options that make up `ShellOptions`."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
 
 
 def run_shell(connection: Connection, options: ShellOptions) -> int:
