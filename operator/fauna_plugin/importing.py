@@ -1,15 +1,13 @@
 """`kubectl fauna import`: `faunadb import` through a port forward, with the root secret."""
 
-from contextlib import ExitStack
 from typing import Any
 
 import click
 
 from fauna_plugin.connection import connect
-from fauna_plugin.kubectl import Kubectl, Refused
-from faunadb.cli.connection import Connection, database_option
+from fauna_plugin.kubectl import Kubectl
+from faunadb.cli.connection import database_option
 from faunadb.cli.importer.command import import_options, run
-from faunadb.cli.importer.errors import ImportFailed
 
 
 @click.command("import")
@@ -26,14 +24,5 @@ def import_(kubectl: Kubectl, /, name: str, database: tuple[str, ...], **options
     The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
     1 if the import did not finish.
     """
-    with ExitStack() as forward:
-
-        def reconnect() -> Connection:
-            """Start another port forward, because each one ends with its pod."""
-            forward.close()
-            try:
-                return forward.enter_context(connect(kubectl, name, database))
-            except Refused as error:
-                raise ImportFailed(str(error)) from error
-
-        run(reconnect(), options, reconnect)
+    with connect(kubectl, name, database) as connection:
+        run(connection, options)

@@ -1,6 +1,9 @@
 """The `kubectl fauna` plugin on a real cluster, including the commands in its guide."""
 
+import json
 import re
+import signal
+import subprocess
 from functools import partial
 from pathlib import Path
 
@@ -63,6 +66,36 @@ def test_export_is_imported_through_a_port_forward(terminal: Terminal, tmp_path:
 
     assert TS in terminal.run(f"{shell} 'ImportedNote.byId(2499)!.ts'")[1]
     assert 0 == terminal.run(f"{shell} 'ImportedNote.definition.delete()'")[0]
+
+
+def test_import_survives_pod_replacement_and_is_exported_again(
+    terminal: Terminal, tmp_path: Path
+) -> None:
+    """The import is suspended while every pod is replaced, so it loses its port forward."""
+    count = 30_000
+    rows, exported = tmp_path / "rows.csv", tmp_path / "exported"
+    rows.write_text("n\n" + "".join(f"{number}\n" for number in range(count)))
+    arguments = ("import", "orders", str(rows), "--collection", "Row", "--concurrency", "1")
+
+    with terminal.start(*arguments, stderr=subprocess.STDOUT) as process:
+        try:
+            assert any(line.startswith("Importing:") for line in process.stdout)
+            process.send_signal(signal.SIGSTOP)
+            assert 0 == terminal.run("kubectl fauna -n shop restart orders")[0]
+        finally:
+            process.send_signal(signal.SIGCONT)
+        output = process.stdout.read()
+
+    assert 0 == process.returncode, output
+    assert "Reconnected to orders." in output
+    assert 0 == terminal.run(f"kubectl fauna -n shop export orders {exported}")[0]
+    lines = [
+        line
+        for path in (exported / "collections" / "Row").iterdir()
+        for line in path.read_text().splitlines()
+    ]
+    assert list(range(count)) == sorted(int(json.loads(line)["n"]["@int"]) for line in lines)
+    assert 0 == terminal.run("kubectl fauna -n shop shell orders -c 'Row.definition.delete()'")[0]
 
 
 def test_transfer_leader_changes_the_leader(terminal: Terminal) -> None:

@@ -5,7 +5,6 @@ Note: every request must be safe to repeat.
 
 import threading
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -38,21 +37,14 @@ class RequestRefused(RequestFailed):
 class ClusterClient:
     """One database of a cluster. Its methods may be called from several threads.
 
-    `reconnect` returns a new connection after the current one has failed, or raises
-    `click.ClickException`. Without it, the other members are tried, if the secret may list them. A
-    request fails after `patience_s` of retries, with `advice` at the end of the message.
+    After a failure, the next of the members that `discover_members` found is tried. A request fails
+    after `patience_s` of retries, with `advice` at the end of the message.
     """
 
     advice = "Run the same command again."
 
-    def __init__(
-        self,
-        connection: Connection,
-        patience_s: float,
-        reconnect: Callable[[], Connection] | None = None,
-    ) -> None:
+    def __init__(self, connection: Connection, patience_s: float) -> None:
         self._connection, self._patience_s = connection, patience_s
-        self._reconnect = reconnect or self._next_member
         self._endpoints = [connection.endpoint]
         self._http = connection.client(RESPONSE_TIMEOUT_S)
         self._lock, self._stopped = threading.Lock(), threading.Event()
@@ -67,6 +59,8 @@ class ClusterClient:
 
     def discover_members(self) -> None:
         """Learn the endpoints of the other members. Nothing depends on this succeeding."""
+        if self._connection.is_forwarded:
+            return  # The members are reachable only through the tunnel, which fails over by itself.
         headers = {"authorization": f"Bearer {self._connection.secret}"}
         with suppress(httpx.HTTPError, ValueError, LookupError, TypeError):
             members = self._http.get("/cluster/1", headers=headers).json()["members"]
@@ -128,10 +122,7 @@ class ClusterClient:
         raise RequestRefused(code, message)
 
     def _fail_over(self, failed: Connection) -> None:
-        with self._lock, suppress(click.ClickException):
+        with self._lock:
             if self._connection is failed:
-                self._connection = self._reconnect()
-
-    def _next_member(self) -> Connection:
-        self._endpoints.append(self._endpoints.pop(0))
-        return replace(self._connection, endpoint=self._endpoints[0])
+                self._endpoints.append(self._endpoints.pop(0))
+                self._connection = replace(failed, endpoint=self._endpoints[0])

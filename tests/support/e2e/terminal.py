@@ -35,10 +35,12 @@ class Terminal:
     def is_leader(self, member: str) -> bool:
         return bool(self.database.status().get("leader") == member)
 
-    def start(self, *arguments: str) -> subprocess.Popen[str]:
+    def start(self, *arguments: str, stderr: int | None = None) -> subprocess.Popen[str]:
         """Start the plugin in the test cluster's namespace, with its standard output as a pipe."""
         command = ["kubectl", "fauna", "-n", self.database.namespace, *arguments]
-        return subprocess.Popen(command, env=self._environment, stdout=subprocess.PIPE, text=True)
+        return subprocess.Popen(
+            command, env=self._environment, stdout=subprocess.PIPE, stderr=stderr, text=True
+        )
 
     def run(self, line: str) -> tuple[int, str]:
         """Run a command in the test cluster's namespace and return (exit code, output)."""

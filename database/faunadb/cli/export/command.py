@@ -58,8 +58,7 @@ def run_export(
     try:
         store = object_store.open_store(url, credentials_dir, store_ca_file)
         with closing(ExportSource(connection, RETRY_S_MAX)) as source:
-            if not connection.is_forwarded:
-                source.discover_members()
+            source.discover_members()
             manifest = write_export(source, store, compress=compress, on_progress=progress.update)
     except object_store.InvalidStoreConfig as error:
         raise click.UsageError(f"DESTINATION {error}") from None

@@ -4,7 +4,6 @@ Note: `faunadb serve` imports this module, so the implementation is imported onl
 """
 
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -66,17 +65,13 @@ import_options = option_group(
 )
 
 
-def run(
-    connection: Connection,
-    options: dict[str, Any],
-    reconnect: Callable[[], Connection] | None = None,
-) -> NoReturn:
-    """Import and exit. `reconnect` replaces a failed connection, or raises `ImportFailed`."""
+def run(connection: Connection, options: dict[str, Any]) -> NoReturn:
+    """Import with the values of `import_options`, and exit."""
     from faunadb.cli.importer.run import Options, run_import  # noqa: PLC0415 - see the note above
 
     if options["schema"] and options["no_schema"]:
         raise click.UsageError("--schema and --no-schema are mutually exclusive")
-    sys.exit(run_import(connection, Options(**options), reconnect))
+    sys.exit(run_import(connection, Options(**options)))
 
 
 @click.command("import")

@@ -72,18 +72,15 @@ class _Batch:
 _Outcomes = list[tuple[Sequence[Line], BatchResult]]
 
 
-def run_import(
-    connection: Connection, options: Options, reconnect: Callable[[], Connection] | None = None
-) -> int:
+def run_import(connection: Connection, options: Options) -> int:
     """Import, print the summary and return the exit status. Raises `ImportFailed`."""
     source = _read_source(options)
     with ExitStack() as resources:
-        target = resources.enter_context(closing(Target(connection, options.retry_s, reconnect)))
+        target = resources.enter_context(closing(Target(connection, options.retry_s)))
         report = Report(options.rejects, resources, is_dry_run=options.dry_run)
         report.ignored, report.problems = source.ignored, list(source.problems)
         loader = _Loader(target, options, source, report)
-        if reconnect is None:
-            target.discover_members()
+        target.discover_members()
         loader.load()
         _verify(None if options.dry_run else target, source, report)
     for line in report.summary():
