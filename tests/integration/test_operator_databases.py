@@ -108,11 +108,21 @@ class Scenario:
         """Reconcile until nothing is in progress. Return the Ready condition, or {} if gone."""
         return asyncio.run(self._converge(name))
 
+    def reconcile_once(self) -> None:
+        async def run() -> None:
+            async with AdminSession() as session:
+                await self._reconciler(session, "shop").reconcile()
+
+        asyncio.run(run())
+
+    def _reconciler(self, session: AdminSession, name: str) -> DatabaseReconciler:
+        client = PortClient(session)
+        client.port = self.member.address.client_port
+        return DatabaseReconciler(self.kube, client, (NAMESPACE, name))
+
     async def _converge(self, name: str) -> Mapping[str, Any]:
         async with AdminSession() as session:
-            client = PortClient(session)
-            client.port = self.member.address.client_port
-            reconciler = DatabaseReconciler(self.kube, client, (NAMESPACE, name))
+            reconciler = self._reconciler(session, name)
             for _ in range(RECONCILES_MAX):
                 try:
                     if await reconciler.reconcile() is None:
@@ -431,3 +441,114 @@ def test_duplicate_resource_neither_changes_nor_deletes_the_database(shop: Scena
     shop.kube.remove("FaunaDatabase", "another")
     assert {} == shop.converge("another")
     assert 1 == shop.query("Product.all().count()", shop.secret()).data
+
+
+def test_database_is_kept_while_another_resource_declares_it(shop: Scenario) -> None:
+    """A GitOps tool renames a resource by creating the new one and pruning the old one."""
+    shop.spec["reclaimPolicy"] = "Delete"
+    shop.converge()
+    shop.declare("renamed")
+
+    shop.kube.remove("FaunaDatabase", "shop")
+
+    assert {} == shop.converge()
+    assert "True" == shop.converge("renamed")["status"]
+    assert 1 == shop.query("Product.all().count()").data
+
+
+def test_duplicate_that_is_deleted_with_the_original_keeps_the_database(shop: Scenario) -> None:
+    shop.declare("another")["spec"]["reclaimPolicy"] = "Delete"
+    shop.converge("another")
+
+    shop.kube.remove("FaunaDatabase", "shop")
+    shop.kube.remove("FaunaDatabase", "another")
+
+    assert {} == shop.converge("another")
+    assert shop.database_exists()
+
+
+@pytest.mark.parametrize(
+    ("old", "destructive", "restored"),
+    [
+        ("note: String?", "migrations { drop .note }", "note: String?\nmigrations { add .note }"),
+        ("history_days 3", "history_days 1", "history_days 3"),
+    ],
+)
+def test_old_confirmation_does_not_cover_the_same_change_again(
+    shop: Scenario, old: str, destructive: str, restored: str
+) -> None:
+    shop.set_schema(SCHEMA.replace(old, destructive))
+    shop.converge()
+    shop.confirm()
+    assert "True" == shop.converge()["status"]
+    shop.set_schema(SCHEMA.replace(old, restored))
+    assert "True" == shop.converge()["status"]
+
+    shop.set_schema(SCHEMA.replace(old, destructive))
+
+    assert "DataLossNotConfirmed" == shop.converge()["reason"]
+
+
+def test_withdrawn_schema_does_not_stay_staged(shop: Scenario) -> None:
+    """While a schema is staged, queries see its definitions instead of the active ones."""
+    shop.set_schema(SCHEMA + "collection Review {}")
+    shop.reconcile_once()
+    assert 2 == shop.query("Collection.all().count()").data
+
+    shop.set_schema(SCHEMA)
+
+    assert "True" == shop.converge()["status"]
+    assert 1 == shop.query("Collection.all().count()").data
+
+
+def test_key_gets_a_new_role_only_after_the_role_is_active(shop: Scenario) -> None:
+    shop.set_schema(SCHEMA + "role seller { privileges Product {\nread\ncreate\n} }")
+    shop.spec["keys"][0]["role"] = "seller"
+
+    assert "True" == shop.converge()["status"]
+
+    assert ["SchemaApplied", "KeyRoleChanged"] == shop.kube.events[-2:]
+    assert 200 == shop.query('Product.create({ name: "x" })', shop.secret()).status
+
+
+def test_key_is_rotated_while_a_setting_waits_for_a_valid_schema(new: Scenario) -> None:
+    new.spec["typechecked"] = False
+    new.converge()
+    old = new.secret()
+    new.set_schema("not FSL")
+    new.spec["typechecked"] = True
+    new.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
+
+    assert "InvalidSchema" == new.converge()["reason"]
+    assert [401, 200] == [new.query("1", each).status for each in (old, new.secret())]
+
+
+def test_secret_gets_a_new_address_while_its_role_is_unknown(shop: Scenario) -> None:
+    shop.spec["endpoint"] = "https://db.example"
+    shop.spec["keys"][0]["role"] = "typo"
+
+    assert "RoleNotFound" == shop.converge()["reason"]
+
+    data = shop.kube.objects["Secret", "shop-app"]["data"]
+    assert b"https://db.example" == b64decode(data["FAUNA_ENDPOINT"])
+
+
+def test_secret_is_deleted_only_after_its_successor_is_written(shop: Scenario) -> None:
+    shop.put("Secret", "taken", data={})
+    shop.spec["keys"][0]["secretName"] = "taken"
+    assert "SecretConflict" == shop.converge()["reason"]
+    assert ("Secret", "shop-app") in shop.kube.objects
+
+    shop.spec["keys"][0]["secretName"] = "free"
+
+    assert "True" == shop.converge()["status"]
+    assert ("Secret", "shop-app") not in shop.kube.objects
+
+
+def test_file_that_is_not_utf8_is_not_treated_as_removed(shop: Scenario) -> None:
+    """`kubectl create configmap --from-file` puts such a file into `binaryData`."""
+    shop.kube.objects["ConfigMap", "schema"]["binaryData"] = {"roles.fsl": "/w=="}
+
+    ready = shop.converge()
+
+    assert ("InvalidSchema", True) == (ready["reason"], "roles.fsl" in ready["message"])

@@ -16,14 +16,21 @@ from faunadb.fql.fsl.files import Files, diff_definitions, live_definitions, par
 from faunadb.fql.fsl.to_definition import Fields, path_text
 from faunadb.fql.migrations.statements import parse_statements, unapplied
 from faunadb.fql.runtime.documents import lookup
+from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.model.schema import SystemCollection
 
 
 class DataLoss(msgspec.Struct, frozen=True):
-    """One change that discards data. `collection_id` is never reused for another collection."""
+    """One change that discards data.
+
+    Two fields distinguish it from an earlier change with the same description. `collection_id` is
+    never reused for another collection. `pushed_us` is the time of the push that stored the active
+    files, or 0 if there was none. Unlike the schema version, staging does not change it.
+    """
 
     collection_id: int
+    pushed_us: int
     description: str
 
 
@@ -32,6 +39,8 @@ def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
 
     Raises `InvalidSchemaFiles` if the files cannot be parsed.
     """
+    sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
+    pushed_us = max((each.ts or 0 for each in sources if each.data["name"] != STAGED), default=0)
     losses = []
     for change in diff_definitions(live_definitions(rt), parse_files(files).definitions):
         coll, name = change.key
@@ -39,7 +48,8 @@ def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
             continue
         live = lookup(rt, Doc(coll, 0, name=name))
         assert live is not None, "the definition was read in this transaction"
-        losses += [DataLoss(live.id, text) for text in _describe(name, change.before, change.after)]
+        descriptions = _describe(name, change.before, change.after)
+        losses += [DataLoss(live.id, pushed_us, text) for text in descriptions]
     return losses
 
 

@@ -19,6 +19,7 @@ from fauna_operator.controllers.database.model import (
     KIND,
     MANAGER,
     SECRET_ENTRY,
+    AbandonSchema,
     Action,
     CommitSchema,
     Database,
@@ -74,6 +75,8 @@ class Actor:
                 await self._post(f"update?staged=true&version={action.version}", action.files)
             case CommitSchema():
                 await self._post(f"staged/commit?version={action.version}", {})
+            case AbandonSchema():
+                await self._post(f"staged/abandon?version={action.version}", {})
             case IssueKey():
                 await self._issue_key(action)
             case SetKeyRole():

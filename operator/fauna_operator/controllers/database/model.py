@@ -144,14 +144,16 @@ class DataLoss(msgspec.Struct, frozen=True):
     """A schema change that discards data, as the member describes it."""
 
     collection_id: int
+    pushed_us: int  # the time at which the active files were pushed
     description: str
 
 
 class SchemaDiff(msgspec.Struct, frozen=True):
     """The difference between the files and the active schema at `version`.
 
-    `summary` is "" if they are equivalent. `staging` is "none" unless exactly these files are
-    staged and can still be committed, and is then "pending", "ready" or "failed".
+    `summary` is "" if they are equivalent. `staging` is "none" if no schema is staged, and "other"
+    if the staged schema is not a change to these files. Otherwise it is "pending", "ready" or
+    "failed".
     """
 
     files: dict[str, str]
@@ -176,7 +178,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     `unavailable` is the reason that the database could not be read. Otherwise `contents` is None if
     the database does not exist. `is_managed` is false if no database can belong to this resource,
-    because the cluster is gone or an older FaunaDatabase declares the same database.
+    because the cluster is gone or another FaunaDatabase has precedence.
     """
 
     secrets: dict[str, KeySecret] = {}
@@ -236,6 +238,15 @@ class CommitSchema(msgspec.Struct, frozen=True):
         return f"apply the schema:\n{self.summary.rstrip()}"
 
 
+class AbandonSchema(msgspec.Struct, frozen=True):
+    """Discard the staged schema, if the schema still has `version`."""
+
+    version: int
+
+    def __str__(self) -> str:
+        return "abandon a staged schema that is not declared"
+
+
 class IssueKey(msgspec.Struct, frozen=True):
     """Create a key and store it in a new Secret, or in `existing`."""
 
@@ -291,6 +302,7 @@ Action = (
     | DeleteDatabase
     | StageSchema
     | CommitSchema
+    | AbandonSchema
     | IssueKey
     | SetKeyRole
     | RevokeKey

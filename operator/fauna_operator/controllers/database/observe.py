@@ -104,15 +104,22 @@ class Observer:
         return Observation(secrets, frozenset(foreign))
 
     async def _duplicate(self, database: Database) -> Blocked | None:
-        """Return a blocker if an older FaunaDatabase declares the same database."""
+        """Return a blocker if another FaunaDatabase has precedence for the same database.
+
+        The oldest one has precedence, but one that is being deleted yields to any that remains.
+        """
         spec = database.spec
         claims = [
-            (item["metadata"]["creationTimestamp"], item["metadata"]["name"])
+            (
+                "deletionTimestamp" in item["metadata"],
+                item["metadata"]["creationTimestamp"],
+                item["metadata"]["name"],
+            )
             for item in await self._kube.find(KIND, database.namespace)
             if (item["spec"]["clusterRef"]["name"], item["spec"]["name"])
             == (spec.cluster_ref.name, spec.name)
         ]
-        _, oldest = min(claims, default=("", database.name))
+        *_, oldest = min(claims, default=(False, "", database.name))
         if oldest == database.name:
             return None
         message = (
@@ -190,7 +197,7 @@ class Observer:
             if refused.code != str(HTTPStatus.BAD_REQUEST.value):
                 raise
             return Blocked("InvalidSchema", str(refused))
-        if not diff.summary:
+        if not diff.summary and diff.staging == "none":
             self._last_in_sync = timeline, diff
         return diff
 
@@ -198,6 +205,10 @@ class Observer:
         config_map = await self._kube.get("ConfigMap", namespace, name)
         if config_map is None:
             return Blocked("SchemaNotFound", f"ConfigMap {name} does not exist")
+        for key in config_map.get("binaryData") or ():
+            if key.endswith(".fsl"):
+                message = f"{key} is in binaryData of ConfigMap {name}; store it as UTF-8 in data"
+                return Blocked("InvalidSchema", message)
         entries = sorted((config_map.get("data") or {}).items())
         if files := {key: text for key, text in entries if key.endswith(".fsl")}:
             return files
@@ -209,16 +220,14 @@ class Observer:
         version = active["version"]
         data_loss = msgspec.convert(active["data_loss"], tuple[DataLoss, ...])
         diff = SchemaDiff(files, version, active["diff"], data_loss)
-        if not diff.summary:
-            return diff
         # Naming the version makes all three responses describe the same state.
         path = f"staged/status?diff=summary&version={version}"
         staged = await self._client.get_schema(connection, name, path)
         if staged["status"] == "none":
             return diff
         path = f"diff?diff=summary&staged=true&version={version}"
-        if (await post(connection, name, path, files))["diff"]:  # other files are staged
-            return diff
+        if not diff.summary or (await post(connection, name, path, files))["diff"]:
+            return msgspec.structs.replace(diff, staging="other")
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )

@@ -5,7 +5,8 @@ a leaked key. Key actions come first, because a role can be removed only when no
 
 Invariants:
 - A schema change that discards data is applied only with the confirmation code of that change.
-- The database is deleted only when its FaunaDatabase is deleted with `reclaimPolicy: Delete`.
+- The database is deleted only when its FaunaDatabase is deleted with `reclaimPolicy: Delete`, and
+  no other FaunaDatabase declares it.
 - Keys and Secrets that the operator did not create are never changed.
 """
 
@@ -15,6 +16,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from fauna_operator.controllers.database.model import (
+    AbandonSchema,
     Action,
     CommitSchema,
     Contents,
@@ -51,35 +53,36 @@ def plan(database: Database, observed: Observation) -> Plan:
 
 
 def _steps(database: Database, observed: Observation) -> Steps:
-    spec, contents = database.spec, observed.contents
+    contents = observed.contents
+    owns_data = database.spec.reclaim_policy == "Delete" and observed.is_managed
     if database.deleting:
         yield from _deletion(database, observed)
-    elif database.has_finalizer != (spec.reclaim_policy == "Delete"):
-        yield SetFinalizer(not database.has_finalizer)
+    elif database.has_finalizer != owns_data:
+        yield SetFinalizer(owns_data)
     elif observed.unavailable is not None:
         yield observed.unavailable
-    elif contents is None or not spec.settings.items() <= contents.settings.items():
-        yield from _settings(database, observed)
+    elif contents is None:
+        yield WriteDatabase(create=True)
     else:
         key_steps = list(_keys(database, observed, contents))
         yield from (step for step in key_steps if not isinstance(step, Blocked))
-        yield from _schema(database, observed, contents)
+        yield from _settings_and_schema(database, observed, contents)
         # A schema problem is reported first, because it is the usual cause of a missing role.
         yield from (step for step in key_steps if isinstance(step, Blocked))
 
 
-def _settings(database: Database, observed: Observation) -> Steps:
-    """Create the database or update its settings.
+def _settings_and_schema(database: Database, observed: Observation, contents: Contents) -> Steps:
+    """Update the settings, and then the schema.
 
     `typechecked` can be turned on only for a schema without type errors. If it is the only setting
     that changes, a new schema is therefore applied first, because it may correct them.
     """
-    contents, steps = observed.contents, []
-    if contents is not None and database.spec.typechecked:
-        enabled = {**contents.settings, "typechecked": True}
-        if database.spec.settings.items() <= enabled.items():
-            steps = list(_schema(database, observed, contents))
-    yield from steps or [WriteDatabase(create=contents is None)]
+    wanted, steps = database.spec.settings.items(), list(_schema(database, observed, contents))
+    enables_checks = wanted <= {**contents.settings, "typechecked": True}.items()
+    if wanted <= contents.settings.items() or (enables_checks and steps):
+        yield from steps
+    else:
+        yield WriteDatabase(create=False)
 
 
 def _deletion(database: Database, observed: Observation) -> Steps:
@@ -103,13 +106,17 @@ def _keys(database: Database, observed: Observation, contents: Contents) -> Step
     declared = {key.name: key for key in database.spec.keys}
     yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
     is_staged = isinstance(contents.schema, SchemaDiff) and contents.schema.staging != "none"
+    # Queries list the staged roles, which grant nothing yet. A role that a key has is active.
+    roles = frozenset(key.role for key in contents.keys) if is_staged else contents.roles
     for spec in declared.values():
         keys = [key for key in contents.keys if key.name == spec.name]
-        # Queries list the staged roles, which grant nothing yet. A new key waits for the commit.
-        roles = frozenset[str]() if is_staged and not keys else contents.roles
         yield from _key(database, observed, spec, keys, roles)
     in_use = {database.secret_name(spec) for spec in declared.values()}
-    yield from (DeleteSecret(each) for name, each in observed.secrets.items() if name not in in_use)
+    # After a change of `secretName`, the old Secret stays until its key has been superseded.
+    current = {key.id for key in contents.keys if key.name in declared and key.expires_in_s is None}
+    for name, secret in observed.secrets.items():
+        if name not in in_use and secret.key_id not in current:
+            yield DeleteSecret(secret)
 
 
 def _key(
@@ -133,10 +140,10 @@ def _key(
         message = f"several keys use Secret {name}; give each key its own secretName"
         yield Blocked("SecretConflict", message)
         return
-    if spec.role not in roles | BUILT_IN_ROLES:
+    has_role = spec.role in roles | BUILT_IN_ROLES
+    if not has_role:
         message = f"key {spec.name}: role {spec.role} does not exist; define it in the schema"
         yield Blocked("RoleNotFound", message)
-        return
     current = next((key for key in keys if secret is not None and key.id == secret.key_id), None)
     if (
         secret is None
@@ -145,7 +152,7 @@ def _key(
         or secret.revision != str(spec.revision)
     ):
         # Older keys are revoked by the next reconcile, once the Secret holds their replacement.
-        yield IssueKey(spec, secret)
+        yield from [IssueKey(spec, secret)] if has_role else []
         return
     if secret.address != observed.address:
         yield UpdateSecret(secret)
@@ -153,7 +160,7 @@ def _key(
     for key in keys:
         if key is not current and (key.expires_in_s is None or key.expires_in_s > overlap_s):
             yield RevokeKey(key, overlap_s)
-        elif key.role != spec.role:
+        elif key.role != spec.role and has_role:
             yield SetKeyRole(key, spec.role)
 
 
@@ -164,8 +171,10 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
     diff, spec = contents.schema, database.spec.schema
     if isinstance(diff, Blocked):
         yield diff
-    elif spec is None or diff is None or not diff.summary:
+    elif spec is None or diff is None:
         return
+    elif not diff.summary:
+        yield from [AbandonSchema(diff.version)] if diff.staging == "other" else []
     elif diff.data_loss and spec.confirm_data_loss != confirmation_code(observed.timeline, diff):
         losses = ", ".join(loss.description for loss in diff.data_loss)
         message = (
@@ -174,7 +183,7 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
             f"It would {losses}"
         )
         yield Blocked("DataLossNotConfirmed", message)
-    elif diff.staging == "none":
+    elif diff.staging in ("none", "other"):
         yield StageSchema(diff.files, diff.version)
     elif diff.staging == "ready":
         yield CommitSchema(diff.version, diff.summary)
@@ -190,8 +199,8 @@ def confirmation_code(timeline: str, diff: SchemaDiff) -> str:
     """Return the code that confirms exactly these losses, from these files, on this timeline.
 
     A code that stays in the spec confirms nothing else. It does not cover a new collection with the
-    same name, or the same collection after a restore. It starts with a letter, so that YAML never
-    reads it as a number.
+    same name, the same change after another push, or the same collection after a restore. It starts
+    with a letter, so that YAML never reads it as a number.
     """
     subject = msgspec.json.encode((timeline, sorted(diff.files.items()), diff.data_loss))
     return f"confirm-{hashlib.sha256(subject).hexdigest()[:10]}"
