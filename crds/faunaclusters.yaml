@@ -1445,9 +1445,9 @@ spec:
                   default: false
                 restartedAt:
                   description: >-
-                    The time at which a rolling restart was last requested. Any change of this
-                    value, including its removal, restarts the members one at a time. It does not
-                    schedule a restart.
+                    The time at which a rolling restart was last requested. Any new value restarts
+                    the members one at a time. It does not schedule a restart. Removing the field
+                    neither cancels a restart nor causes one.
                   type: string
                   format: date-time
                 replaceMembers:
@@ -1544,6 +1544,9 @@ spec:
                   description: >-
                     The subfolder of the backup storage that holds this cluster's backups and log
                     archive. It is set only if the cluster started from copied volumes.
+                  type: string
+                restartedAt:
+                  description: The last value of `spec.restartedAt`, even if that has been removed.
                   type: string
                 restoreOrigin:
                   description: >-

@@ -313,11 +313,15 @@ class Desired(msgspec.Struct, frozen=True):
         """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema.
 
         `spec.backup.storage` of the result includes `status.backupSubpath`, so that nothing that a
-        copy of a cluster does can reach the original's backups and archive.
+        copy of a cluster does can reach the original's backups and archive. `spec.restarted_at`
+        defaults to `status.restartedAt`, so that removing the field causes no further restart.
         """
         metadata = resource["metadata"]
         spec = msgspec.convert(resource.get("spec", {}), Spec, strict=True)
-        subpath = (resource.get("status") or {}).get("backupSubpath", "")
+        status = resource.get("status") or {}
+        if not spec.restarted_at:
+            spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))
+        subpath = status.get("backupSubpath", "")
         if subpath and spec.backup.storage is not None:
             backup = msgspec.structs.replace(
                 spec.backup, storage=spec.backup.storage.below(subpath)

@@ -10,11 +10,12 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.containers import CONTAINER, STARTING_REASONS
+from fauna_operator.model.containers import CONTAINER, STARTING_REASONS, container_status
 
 Object = Mapping[str, Any]
 
 DETAIL_CHARS_MAX = 400
+SIDECAR_NOT_READY = "SidecarNotReady"
 # These do not clear until something is corrected. A pod that waits for a node or a volume may start
 # without intervention.
 PERSISTENT_REASONS = frozenset(
@@ -58,7 +59,20 @@ def pod_problem(pod: Object) -> Problem | None:
         return Problem(name, status["reason"], f"({status.get('message', '')})")
     containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
     containers.sort(key=lambda container: container.get("name") != CONTAINER)
-    return next(filter(None, (_container_problem(pod, each) for each in containers)), None)
+    problem = next(filter(None, (_container_problem(pod, each) for each in containers)), None)
+    return problem or _unready_sidecar(pod, containers)
+
+
+def _unready_sidecar(pod: Object, containers: list[Object]) -> Problem | None:
+    """Report a sidecar that alone keeps a pod from being Ready. That does not hold up a Job."""
+    is_job = pod.get("spec", {}).get("restartPolicy") == "Never"
+    unready = [
+        c["name"] for c in containers if "running" in c.get("state", {}) and not c.get("ready")
+    ]
+    if is_job or not unready or not container_status(pod).get("ready"):
+        return None
+    detail = f"in container {unready[0]} (its startup or readiness probe has not succeeded)"
+    return Problem(pod["metadata"]["name"], SIDECAR_NOT_READY, detail)
 
 
 def _container_problem(pod: Object, container: Object) -> Problem | None:

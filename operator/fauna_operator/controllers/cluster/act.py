@@ -48,7 +48,7 @@ from fauna_operator.model import (
 from fauna_operator.model.dates import iso
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render import names
+from fauna_operator.render import is_up_to_date, names
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
@@ -85,7 +85,7 @@ class Actor:
             case Create():
                 await self._create(action.manifest)
             case Apply() | RecordTemplate():
-                await self.kube.patch(action.manifest, apply=True)
+                await self._apply(action.manifest)
             case Annotate() | ResizePvc():
                 await self._patch(action)
             case Delete():
@@ -141,6 +141,24 @@ class Actor:
         if manifest["kind"] == "Pod":
             self.resource = await self.kube.replace_status(self.resource)
         await self.kube.create(manifest)
+
+    async def _apply(self, manifest: Object) -> None:
+        """Apply an object. Raises `Refused` if it is stored with other values than the spec's.
+
+        Otherwise the same write would be planned forever, and no later rule would run.
+        """
+        stored, metadata = await self.kube.patch(manifest, apply=True), manifest["metadata"]
+        if names.TEMPLATE_HASH not in metadata.get("annotations", {}):
+            return
+        wanted = {"metadata": metadata, "spec": manifest["spec"]}
+        if changed := [
+            f"{part}.{key}"
+            for part, fields in wanted.items()
+            for key, value in fields.items()
+            if key != "ownerReferences" and not is_up_to_date(stored[part].get(key), value)
+        ]:
+            why = f"an admission webhook changes {', '.join(changed)}; use the values that it sets"
+            raise Refused(why, code="mutated")
 
     async def _patch(self, action: Annotate | ResizePvc) -> None:
         """Patch the observed object. A rejected resize is recorded in an annotation on the PVC."""

@@ -28,9 +28,9 @@ from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.root_secret_status import unconfirmed_members
 from fauna_operator.controllers.cluster.status import status
-from fauna_operator.controllers.cluster.template_check import TemplateCheck
+from fauna_operator.controllers.cluster.template_check import QUOTA_EXCEEDED, TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
-from fauna_operator.errors import Refused
+from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan
 from fauna_operator.render import names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
@@ -43,6 +43,9 @@ log = logging.getLogger(__name__)
 IDLE_S = 15.0  # requeue delay when there is nothing to do
 WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
 ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
+# A ResourceQuota counts a deleted pod until its controller has caught up. A pod that exceeds the
+# quota is therefore retried this often, for about 9 s, before it counts as rejected.
+QUOTA_RETRIES_MAX = 5
 
 
 @dataclass(frozen=True)
@@ -85,6 +88,7 @@ class ClusterReconciler(Reconciler):
         self._events = EventRecorder(kube)
         self._uid = ""
         self._hibernated = False
+        self._quota_retries = 0  # since a pod was last created
 
     def record_duration(self, seconds: float, error: str) -> None:
         """Record the duration and outcome of a reconcile in the metrics."""
@@ -126,14 +130,7 @@ class ClusterReconciler(Reconciler):
         actor = Actor(self._kube, self._members, desired, observed, resource, now)
         for action in decision.actions:
             log.info("%s/%s: %s: %s", desired.namespace, desired.name, decision.rule, action)
-            try:
-                await actor.perform(action)
-            except Refused as refused:
-                # The operator's own refusals are checked on every retry. Only the base backup is
-                # skipped, because writes wait for it.
-                if refused.code or decision.rule == "take_base_backup":
-                    self._record_rejection(action, str(refused))
-                raise
+            await self._perform(actor, action, decision.rule)
             await self._events.record_action(desired, action)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
         cacheable = _same_except_watermarks(original, resource) and not (
@@ -151,6 +148,23 @@ class ClusterReconciler(Reconciler):
                 ttl_s = IDLE_S - requeue_after_s
             self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
         return requeue_after_s
+
+    async def _perform(self, actor: Actor, action: Action, rule: str) -> None:
+        creates_pod = isinstance(action, Create) and action.manifest["kind"] == "Pod"
+        try:
+            await actor.perform(action)
+        except Refused as refused:
+            is_over_quota = creates_pod and QUOTA_EXCEEDED in str(refused)
+            if is_over_quota and self._quota_retries < QUOTA_RETRIES_MAX:
+                self._quota_retries += 1
+                raise Stale(str(refused)) from refused
+            # The operator's own refusals are checked on every retry. Only the base backup is
+            # skipped, because writes wait for it.
+            if refused.code or rule == "take_base_backup":
+                self._record_rejection(action, str(refused))
+            raise
+        if creates_pod:
+            self._quota_retries = 0
 
     def _now(self) -> float:
         return (self._wall_clock or time.time)()

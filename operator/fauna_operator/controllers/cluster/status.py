@@ -50,6 +50,7 @@ def status(
         "observedUID": desired.uid,
         "phase": phase(desired, states),
         "image": desired.spec.image.reference,
+        **({"restartedAt": desired.spec.restarted_at} if desired.spec.restarted_at else {}),
         "selector": f"{CLUSTER}={desired.name},{COMPONENT}=member",
         **_counts(desired, observed),
         "members": _members(desired, observed),

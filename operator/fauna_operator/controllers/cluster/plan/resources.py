@@ -33,6 +33,7 @@ from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
 from fauna_operator.model.observed import Manifest
+from fauna_operator.model.problems import SIDECAR_NOT_READY
 from fauna_operator.render import (
     ca_config_map,
     disruption_budget,
@@ -120,17 +121,20 @@ def _apply_changed(view: View, manifests: list[Manifest]) -> Outcome:
 
 
 def _has_read_replica(view: View) -> bool:
-    """Return whether a read replica is Ready and is not about to be restarted or removed.
+    """Return whether a read replica is Ready and is not about to be restarted or relabelled.
 
     The read Service therefore falls back to all members before it loses its last endpoint.
     """
-    target_hash = template_hash(view.effective_desired)
+    target_hash, configuration = template_hash(view.effective_desired), view.observed.configuration
+    learners = {peer.id for peer in configuration.learners} if configuration else set()
     return view.desired.spec.read_replicas > 0 and any(
         pod.role == "learner"
         and pod.ready
         and not pod.deleting
         and pod.template_hash == target_hash
-        and (view.observed.configuration is None or view.in_contact(pod.member_id))
+        and (
+            configuration is None or (pod.member_id in learners and view.in_contact(pod.member_id))
+        )
         for pod in view.observed.inventory.pods
     )
 
@@ -249,6 +253,7 @@ def delete_broken_pods(view: View) -> Outcome:
 
     A terminating pod is force-deleted only if its node is deleted or out of service. A current
     member's pod is never deleted while its PVC is terminating, because that would destroy the data.
+    A failing pod whose member still votes is left to the rollout, which protects the quorum.
     """
     desired_hash = template_hash(view.effective_desired)
     actions = []
@@ -262,7 +267,7 @@ def delete_broken_pods(view: View) -> Outcome:
             actions.append(_delete_pod(pod, pod.phase))
         elif view.holds_deleted_pvc(pod):
             continue
-        elif pod.template_hash != desired_hash and _cannot_start(pod):
+        elif pod.template_hash != desired_hash and _cannot_start(pod) and not _may_vote(view, pod):
             actions.append(_delete_pod(pod, "cannot start, and its template changed"))
         elif pod.template_hash != desired_hash and _is_stuck(view, pod):
             actions.append(_delete_pod(pod, "did not become Ready, and its template changed"))
@@ -275,8 +280,18 @@ def _may_be_member(view: View, member_id: int) -> bool:
 
 
 def _cannot_start(pod: Pod) -> bool:
-    cannot_mount = pod.phase == "Pending" and pod.problem and pod.problem.reason == "FailedMount"
-    return not pod.ready and bool(pod.waiting in CANNOT_START or pod.unschedulable or cannot_mount)
+    reason = pod.problem.reason if pod.problem else ""
+    is_held_up = reason == SIDECAR_NOT_READY or (pod.phase, reason) == ("Pending", "FailedMount")
+    return not pod.ready and bool(pod.waiting in CANNOT_START or pod.unschedulable or is_held_up)
+
+
+def _may_vote(view: View, pod: Pod) -> bool:
+    """Return whether the quorum may depend on a pod. A member runs even if its sidecar fails."""
+    configuration = view.observed.configuration
+    if configuration is None:
+        return pod.member_id in view.observed.responses
+    voters = (*configuration.voters, *configuration.voters_outgoing)
+    return view.healthy(pod.member_id) and any(peer.id == pod.member_id for peer in voters)
 
 
 def _is_stuck(view: View, pod: Pod) -> bool:

@@ -135,7 +135,12 @@ def roll_out(view: View) -> Outcome:
     voters = {peer.id for peer in view.configuration.voters}
     victim = min(
         outdated,
-        key=lambda pod: (pod.member_id == leader.member_id, pod.member_id in voters, pod.member_id),
+        key=lambda pod: (
+            not _has_faulty_sidecar(view, pod),
+            pod.member_id == leader.member_id,
+            pod.member_id in voters,
+            pod.member_id,
+        ),
     )
     waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:
@@ -152,6 +157,11 @@ def roll_out(view: View) -> Outcome:
             )
         )
     return Outcome((*evict_unschedulable_new_members(view, victim), _delete(victim, target_hash)))
+
+
+def _has_faulty_sidecar(view: View, pod: Pod) -> bool:
+    """Return whether a pod is failing although its member is healthy."""
+    return not pod.ready and pod.problem is not None and view.healthy(pod.member_id)
 
 
 def _feature_level(view: View) -> int:
@@ -192,6 +202,8 @@ def _members_to_wait_for(view: View, victim: Pod, target_hash: str) -> list[int]
     waiting = []
     for peer in others:
         pod = view.observed.pod(peer.id)
+        if pod is not None and pod.template_hash != target_hash and _has_faulty_sidecar(view, pod):
+            continue  # it counts towards the quorum, and may not become Ready before its own update
         updated = pod is not None and pod.template_hash == target_hash and not view.overdue(pod)
         updated = updated and not unschedulable_reason(view, peer.id)
         if (peer.id in voters or updated) and not _is_stable(view, peer.id):

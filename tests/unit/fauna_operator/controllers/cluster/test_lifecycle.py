@@ -173,6 +173,19 @@ def test_restart_deletes_each_pod_once() -> None:
     assert [f"delete Pod {NAME}-{member_id}" for member_id in (2, 3, 1)] == deleted
 
 
+def test_removing_the_restart_request_restarts_nothing() -> None:
+    """A GitOps tool removes the field that the plugin has set."""
+    env = ready_cluster(1, restartedAt="2026-01-01T00:00:00Z")
+    run(env)
+    pods = uids(env, "Pod")
+
+    del env.objects[names.KIND, NAME]["spec"]["restartedAt"]
+    edit(env)
+    run(env)
+
+    assert (pods, READY) == (uids(env, "Pod"), conditions(env)["Ready"])
+
+
 @pytest.mark.parametrize(
     ("replicas", "listed", "expected"),
     [(1, [1], [2]), (3, [1], [2, 3, 4]), (3, [1, 2, 3], [4, 5, 6]), (4, [4], [1, 2, 3, 5])],

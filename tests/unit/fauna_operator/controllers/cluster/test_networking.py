@@ -55,7 +55,10 @@ class Environment(ClusterEnvironment):
             if self.refuse_services:
                 raise Refused("exceeded quota: services.loadbalancers", code="403")
             self.objects.pop(("Service", manifest["metadata"]["name"]), None)  # drops old fields
-        return await super().patch(manifest, apply=apply, status=status)
+        had_readers = manifest["kind"] == "Pod" and self.readers()
+        stored = await super().patch(manifest, apply=apply, status=status)
+        assert not had_readers or self.readers()
+        return stored
 
     async def delete(self, kind: str, namespace: str, name: str, *args: Any, **more: Any) -> None:
         assert self.readers() - {name}
@@ -100,6 +103,22 @@ def test_read_service_prefers_read_replicas_and_never_loses_its_last_pod(env: En
 
     env.settle(replicas=3)
     assert (voters, {4}) == (env.readers(), set(env.drains))
+
+
+def test_read_service_keeps_a_pod_while_its_only_read_replica_is_promoted(env: Environment) -> None:
+    env.settle(replicas=4)
+
+    env.settle(replicas=6, maxVoters=5)
+
+    assert {f"{NAME}-6"} == env.readers()
+
+
+def test_read_service_keeps_a_pod_while_read_replicas_are_replaced(env: Environment) -> None:
+    env.settle(replicas=4)
+
+    env.settle(replaceMembers=[2, 4])
+
+    assert {f"{NAME}-6"} == env.readers()
 
 
 def test_voters_are_drained_before_they_are_removed(env: Environment) -> None:
