@@ -100,6 +100,7 @@ nav:
       - runbooks/FaunaCARotationStalled.md
       - runbooks/FaunaCASwitchApproaching.md
       - runbooks/FaunaClusterAtRisk.md
+      - runbooks/FaunaClusterAutoRestored.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
       - runbooks/FaunaClusterTimeOffset.md

@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} will lose quorum if one more voter fails'
           runbook_url: RUNBOOKS/FaunaClusterAtRisk.md
+      - alert: FaunaClusterAutoRestored
+        expr: 'time() - max by (namespace, name) (fauna_auto_restore_start_timestamp_seconds{phase=~"Starting|ScalingUp|Completed"}) < 86400'
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} lost every volume and was restored from a backup, so acknowledged writes may be lost'
+          runbook_url: RUNBOOKS/FaunaClusterAutoRestored.md
       - alert: FaunaClusterDegraded
         expr: 'fauna_cluster_condition{condition="Degraded", status="True"} == 1'
         for: 15m
