@@ -558,8 +558,8 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 targetIndex:
                   description: >-
-                    The Raft index that was selected for a source without IDs or for `latest`. Every
-                    attempt restores this index.
+                    The Raft index that was selected for `latest`. Every attempt restores this index.
+                    It is normally not set for a target time, which can lie within a log entry.
                   type: integer
                   format: int64
                 warnings:

@@ -272,6 +272,7 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
         "cluster_id": options["cluster_id"],
         "incarnation": options["incarnation"],
         "member_id": options["member_id"],
+        "target_index": selected.target.index,
         "index": point.index,
         "term": point.term,
         "txn_ts": point.last_ts,

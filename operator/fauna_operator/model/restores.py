@@ -115,7 +115,7 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     started_at: str = ""
     completed_at: str = ""
     source: ExternalBackup | None = None  # copied here because the FaunaBackup may be deleted
-    target_index: int = 0  # the entry that the validation Job selected; 0 if the spec is exact
+    target_index: int = 0  # the entry that the validation Job selected; 0 keeps the spec's target
     warnings: tuple[str, ...] = ()
     survivor: str = ""  # name of the member that starts the new incarnation alone
     member: int = 0  # ID of that member

@@ -7,7 +7,7 @@ directory need not exist yet.
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 Manifest = dict[str, Any]
 
@@ -48,7 +48,7 @@ def store_access(storage: Mapping[str, Any], *, writes: bool) -> StoreAccess:
 
 
 def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:
-    path = pvc.get("subPath", "").strip("/")
+    path = quote(pvc.get("subPath", "").strip("/"))
     url = f"file://{BACKUPS_DIR}" + (f"/{path}" if path else "")
     volume = {"name": "backups", "persistentVolumeClaim": {"claimName": pvc["claimName"]}}
     mount: Manifest = {"name": "backups", "mountPath": BACKUPS_DIR}
@@ -61,7 +61,7 @@ def _cloud(scheme: str, store: Mapping[str, Any]) -> StoreAccess:
     options = {key: store[key] for key in ("account", "region", "endpoint") if store.get(key)}
     if store.get("forcePathStyle"):
         options["path_style"] = "true"
-    prefix = store.get("prefix", "").strip("/")
+    prefix = quote(store.get("prefix", "").strip("/"))
     url = f"{scheme}://{store.get('bucket') or store['container']}"
     url += (f"/{prefix}" if prefix else "") + (f"?{urlencode(options)}" if options else "")
     arguments, secrets = [f"--store={url}"], []

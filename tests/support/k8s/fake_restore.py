@@ -83,8 +83,10 @@ class RestoreEnvironment(ClusterEnvironment):
             job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
                 return []
+            time = _arguments(job["spec"]["template"]).get("--target-time", "latest")
             restored = {
                 "index": RESTORED_LAST,
+                "target_index": RESTORED_LAST if time == "latest" else None,
                 "txn_ts": 1,
                 "state_hash": "ab",
                 "from_cluster_id": "ab" * 16,

@@ -190,7 +190,11 @@ def _needs_selection(request: RestoreRequest, source: ExternalBackup) -> bool:
 
 
 def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, now: float) -> Step:
-    """Record the backup and the index that the validation Job selected."""
+    """Record the backup and the target that the validation Job selected.
+
+    The Job reports no index for a time that the archive reaches. That time remains the target,
+    because its log entry can also hold later transactions.
+    """
     result = job.result
     if not result.get("backup_id"):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
@@ -207,7 +211,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
         now,
         message=f"selected backup {selected.backup_id} and entry {result['index']}",
         source=selected,
-        target_index=int(result["index"]),
+        target_index=int(result.get("target_index") or 0),
         restored_time=iso(result["txn_ts"] / 1e6) if result.get("txn_ts") else "",
         warnings=tuple(result.get("warnings", ())),
     )

@@ -19,6 +19,7 @@ from fauna_operator.render.restores import auto_restore
 LEADERLESS_S_MIN = 15.0  # lets the archiver upload the last entries that it has read
 NODE_GONE_S_MIN = 300.0  # longer than for one member, because no other copy of the data is left
 RETRY_S = 300.0  # a failed restore is repeated after this long
+ATTEMPTS_MAX = 3  # counts only the attempts that leave a quarantined PVC behind
 
 
 def restore_after_total_loss(view: View) -> Outcome:
@@ -40,6 +41,18 @@ def _follow(view: View, request: RestoreRequest) -> Outcome:
     status = request.status
     if status.phase not in TERMINAL_PHASES:
         return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {status.message}")
+    abandoned = [
+        pvc.name
+        for pvc in view.observed.inventory.pvcs
+        if pvc.restore and pvc.member_id > _first_member_id(view)
+    ]
+    if len(abandoned) >= ATTEMPTS_MAX:
+        return Outcome.stop(
+            "AutoRestoreBlocked",
+            f"every member's volume is gone, and {len(abandoned)} restores have failed; restore"
+            f" manually, or correct the cause and delete the PVCs {', '.join(abandoned)} to try"
+            f" again; FaunaRestore {request.name}: {status.message}",
+        )
     if view.now - epoch(status.completed_at) < RETRY_S:
         return Outcome.stop(
             "AutoRestoreBlocked",
@@ -102,11 +115,15 @@ def _remaining_copy(view: View) -> str:
             "the operator cannot list PersistentVolumes to rule out a retained one; enable the"
             " chart value rbac.nodes, or restore manually"
         )
-    origin = identity.restore_origin
-    first_member_id = origin.member if origin is not None else identity.bootstrap_member_id
     retained = [
         name
         for name, member_id in observed.unclaimed_volumes.items()
-        if member_id >= first_member_id
+        if member_id >= _first_member_id(view)
     ]
     return f"the retained PersistentVolume {', '.join(retained)} {advice}" if retained else ""
+
+
+def _first_member_id(view: View) -> int:
+    """Return the ID of the member that started the current incarnation."""
+    origin = view.identity.restore_origin
+    return origin.member if origin is not None else view.identity.bootstrap_member_id

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.cluster.plan.total_loss import ATTEMPTS_MAX
 from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
@@ -79,6 +80,18 @@ def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
     assert f"{NAMESPACE}/{NAME}" == job_flags(env, "back-validate")["--from-cluster"]
     flags = job_flags(env, "back-restore")
     assert ("b1", str(RESTORED_LAST)) == (flags["--backup-id"], flags["--target-index"])
+
+
+def test_target_time_is_not_widened_to_the_end_of_its_log_entry() -> None:
+    """The selected entry may also hold the transaction that the restore is meant to undo."""
+    env = ready_cluster()
+    source = {"external": {"storage": STORAGE}, "targetTime": LONG_AGO}
+    env.request_restore(source, "back", safetyBackup=False)
+    run(env)
+
+    flags = job_flags(env, "back-restore")
+    assert ("b1", LONG_AGO) == (flags["--backup-id"], flags.get("--target-time"))
+    assert "--target-index" not in flags
 
 
 def test_restore_job_reads_the_subfolder_in_which_the_backup_was_found() -> None:
@@ -296,9 +309,31 @@ def test_volume_that_reappears_cancels_the_restore_until_it_is_gone(
     assert tick_until(env, lambda: "Completed" in env.restores().values())
 
 
+def test_failing_restore_stops_before_it_fills_the_namespace_with_volumes() -> None:
+    env = ready_cluster(backup=AUTOMATIC)
+    env.job_fails = True
+    env.destroy_volume(1)
+    for _ in range(ATTEMPTS_MAX):
+        assert tick_until(env, lambda: "Failed" in env.restores().values())
+        [name] = env.restores()
+        restore_status(env, name)["completedAt"] = LONG_AGO
+        for step in ("validate", "restore"):
+            del env.objects["Job", f"{name}-{step}"]  # as the garbage collector does
+        tick_until(env, lambda: not env.restores(), ticks=3)
+    run(env)
+
+    assert ({name: "Failed"}, ATTEMPTS_MAX) == (env.restores(), len(of_kind(env, PVC)))
+    assert "AutoRestoreBlocked" == conditions(env)["Ready"][1]
+    assert f"delete the PVCs data-{NAME}-2, data-{NAME}-3, data-{NAME}-4" in ready_message(env)
+    env.job_fails = False
+    del env.objects[PVC, f"data-{NAME}-2"]
+    assert tick_until(env, lambda: "Completed" in env.restores().values())
+
+
 @pytest.mark.parametrize(
     ("storage", "url"),
     [
+        ({"s3": {"bucket": "b", "prefix": "a#1/50%?"}}, "s3://b/a%231/50%25%3F"),
         ({"gcs": {"bucket": "b", "prefix": "/p/"}}, "gs://b/p"),
         ({"azure": {"account": "a", "container": "c"}}, "az://c?account=a"),
     ],
