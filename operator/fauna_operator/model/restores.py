@@ -207,6 +207,7 @@ class Job(msgspec.Struct, frozen=True):
     message: str = ""
     result: Mapping[str, Any] = {}  # the JSON result of a completed Job
     problem: Problem | None = None  # why an unfinished Job is not running
+    blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
 
     def progress(self, activity: str) -> str:
         """Describe an unfinished Job, which does `activity` unless it has a problem."""

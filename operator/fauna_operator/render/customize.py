@@ -37,6 +37,7 @@ REPLACED_ITEMS = ("env", "volumes")  # each item has one source, so two items ca
 REPLACED_LISTS = ("args", "command", "nodeSelectorTerms")  # appending would change their meaning
 ID_FIELDS = ("runAsUser", "runAsGroup", "fsGroup")
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
+SUPERSEDED = "it cannot start, and its pod template has changed"
 JOB_CPU_MIN = "100m"  # the largest default CPU request of a backup or archiver pod
 
 PROTECTED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "activeDeadlineSeconds")
@@ -65,6 +66,7 @@ class _Named(msgspec.Struct):
 
 class _Mount(msgspec.Struct, rename="camel"):
     mount_path: str
+    name: str = ""
 
 
 class _Container(_Named, rename="camel"):
@@ -79,7 +81,7 @@ class _PodSpec(msgspec.Struct, rename="camel"):
     """The shape of the fields that this module reads. The API server validates the others."""
 
     containers: list[_Container] = []
-    init_containers: list[_Named] = []
+    init_containers: list[_Container] = []
     volumes: list[_Named] = []
     security_context: Manifest = {}
 
@@ -126,7 +128,8 @@ def customize(pod: Manifest, template: Mapping[str, Any]) -> Manifest:
     if security is not None:
         for field in set(ID_FIELDS) - set(security):
             del result["spec"]["securityContext"][field]
-    if "fsGroup" not in result["spec"]["securityContext"]:
+    _add_missing_volumes(result["spec"])
+    if result["spec"]["securityContext"].get("fsGroup") is None:
         # The files then belong to root. Only containers that mount the volume can see them.
         for volume in result["spec"]["volumes"]:
             if volume["name"] in PROTECTED_VOLUMES and "secret" in volume:
@@ -140,10 +143,28 @@ def customize_workload(workload: Manifest, template: Mapping[str, Any]) -> Manif
     """Return a Job or Deployment with `template` applied to its pods.
 
     The workload itself also gets the labels and annotations, because policies often check both.
+    Its annotation `TEMPLATE_HASH` identifies the resulting pod.
     """
     pod = customize(workload["spec"]["template"], template)
     metadata = _merge(workload["metadata"], template.get("metadata", {}))
+    metadata = _merge(metadata, {"annotations": {names.TEMPLATE_HASH: names.digest(pod)}})
     return {**workload, "metadata": metadata, "spec": {**workload["spec"], "template": pod}}
+
+
+def supersedes(job: Manifest, blocked_hash: str) -> bool:
+    """Return whether the manifest `job` should replace a Job that cannot start.
+
+    The pod template of a Job is immutable, so a corrected spec takes effect only in a new Job.
+    """
+    return blocked_hash not in ("", job["metadata"]["annotations"][names.TEMPLATE_HASH])
+
+
+def _add_missing_volumes(spec: Manifest) -> None:
+    """Add an empty volume for each mount of an operator's volume that this kind of pod lacks."""
+    containers = (*spec["containers"], *spec.get("initContainers", ()))
+    mounted = {mount.get("name") for each in containers for mount in each.get("volumeMounts", ())}
+    absent = {*PROTECTED_VOLUMES, *REPLACEABLE_VOLUMES} - {each["name"] for each in spec["volumes"]}
+    spec["volumes"] += [{"name": name, "emptyDir": {}} for name in sorted(mounted & absent)]
 
 
 def _layers(spec: Spec, kind: str) -> list[tuple[str, Manifest]]:

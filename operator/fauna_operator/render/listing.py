@@ -10,24 +10,28 @@ from typing import Any
 from fauna_operator.model import Spec
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.render import names
-from fauna_operator.render.customize import customize, pod_template
+from fauna_operator.render.customize import customize, is_customized, pod_template
 from fauna_operator.render.pods import job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
 
 Manifest = dict[str, Any]
 
+CPU_LIMIT = "500m"  # unless the spec has one; a ResourceQuota on limits.cpu requires it
+
 
 def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
     """Return a pod that runs `faunadb list-backups ARGUMENTS` on `spec.backup.storage`."""
     assert spec.backup.storage is not None, "the caller has found a store"
     access = store_access(spec.backup.storage.without_keys.as_dict, writes=False)
+    resources = job_resources("backup")
+    resources["limits"]["cpu"] = CPU_LIMIT
     container = {
         "name": CONTAINER,
         "image": spec.image.reference,
         "imagePullPolicy": spec.image.pull_policy,
         "args": ["list-backups", *access.arguments, *arguments],
-        "resources": job_resources("backup"),
+        "resources": resources,
         "securityContext": container_security_context(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": list(access.mounts),
@@ -50,4 +54,7 @@ def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifes
             "tolerations": list(spec.scheduling.tolerations),
         },
     }
+    if not is_customized(spec, "backup") and not spec.backup.storage.pvc_name:
+        # There may be no FaunaCluster to take a template from, and only a PVC needs the fixed IDs.
+        pod = customize(pod, {"spec": {"securityContext": {}}})
     return customize(pod, pod_template(spec, "backup"))

@@ -13,13 +13,7 @@ from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render import names
-from fauna_operator.render.customize import (
-    JOB_CPU_MIN,
-    PROTECTED_VOLUMES,
-    REPLACEABLE_VOLUMES,
-    customize,
-    pod_template,
-)
+from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template
 from fauna_operator.render.security import container_security_context, pod_security_context
 
 Manifest = dict[str, Any]
@@ -56,13 +50,11 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
 def sample_pod(desired: Desired, kind: str) -> Manifest:
     """Return a pod with which the API server can validate the template for `kind` in a dry run.
 
-    It has the resources of that kind of pod, and every volume that a template may mount.
+    It has the resources of that kind of pod.
     """
     spec = _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)
     if kind in ("backup", "archive"):
         container_spec({"spec": spec})["resources"] = job_resources(kind)
-    unused = {*PROTECTED_VOLUMES, *REPLACEABLE_VOLUMES} - {each["name"] for each in spec["volumes"]}
-    spec["volumes"] += [{"name": name, "emptyDir": {}} for name in sorted(unused)]
     metadata = {
         "name": f"{desired.name}-{kind}-dry-run",
         "namespace": desired.namespace,

@@ -8,10 +8,11 @@ from fauna_operator.controllers.backup.model import Backup, Observation
 from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.controllers.backup.render import archive_deployment, backup_job, delete_job
-from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model import ClusterIdentity, Desired, Pvc
 from fauna_operator.model.restores import ExternalBackup
 from fauna_operator.model.stores import BackupStore, S3Store
 from fauna_operator.render import member_pod
+from fauna_operator.render.inspection import inspection_job
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from support.k8s import fake_jobs
 
@@ -46,6 +47,7 @@ def pods(**spec: Any) -> dict[str, Object]:
         "delete": delete_job(backup, None),
         "restore": restore_job(desired, RESTORE),
         "validate": trial_job(desired, RESTORE),
+        "inspect": inspection_job(desired, Pvc(1, "data-orders-1", "pvc", "1")),
         "archive": archive_deployment(desired, source),
     }
     for each in workloads.values():

@@ -239,6 +239,7 @@ class JobState(msgspec.Struct, frozen=True):
     failed: int = 0  # the number of failed pods
     deleting: bool = False
     problem: Problem | None = None  # why an unfinished Job is not running
+    blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
     result: Mapping[str, Any] | None = None  # the command's JSON result, or None if unavailable
 
 

@@ -21,7 +21,12 @@ from fauna_operator.controllers.backup.model import (
     SourceCluster,
 )
 from fauna_operator.controllers.backup.render import tls_secret
-from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
+from fauna_operator.controllers.job.outcome import (
+    blocked_hash,
+    job_pods,
+    job_state,
+    success_message,
+)
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition, has_foreign_status, has_quorum
@@ -71,8 +76,10 @@ async def _diagnosed(
     state = parse_job(job, pods, owner)
     if job is None or state is None or state.state != "Running":
         return state
-    problem = await diagnose_job(kube, job, job_pods(job, pods))
-    return msgspec.structs.replace(state, problem=problem)
+    own_pods = job_pods(job, pods)
+    problem = await diagnose_job(kube, job, own_pods)
+    blocked = blocked_hash(job, own_pods, problem)
+    return msgspec.structs.replace(state, problem=problem, blocked_hash=blocked)
 
 
 def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:

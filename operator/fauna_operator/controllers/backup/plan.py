@@ -30,6 +30,7 @@ from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restrictions import RESTRICTIONS
 
 CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
@@ -155,14 +156,14 @@ def delete_data(view: View) -> RuleResult:
     job = view.observed.delete_job
     if view.observed.restores:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
+    backup, cluster = view.backup, view.observed.cluster
+    image = backup.record.image
+    if cluster is not None and (not image or RESTRICTIONS.image_error(image, {})):
+        backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
     if job is None:
-        backup, cluster = view.backup, view.observed.cluster
-        image = backup.record.image
-        if cluster is not None and (not image or RESTRICTIONS.image_error(image, {})):
-            backup = msgspec.structs.replace(
-                backup, record=with_pod_settings(backup.record, cluster)
-            )
         return (Create(delete_job(backup, cluster)),)
+    if job.blocked_hash and supersedes(delete_job(backup, cluster), job.blocked_hash):
+        return (_delete(job, SUPERSEDED),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
     return _wait_for_job(job, "Deleting", "deleting the data")
@@ -265,6 +266,11 @@ def record_outcome(view: View) -> RuleResult:
     job = view.observed.job
     if job is None:
         return None
+    cluster = view.observed.cluster
+    if job.blocked_hash and cluster is not None:
+        wanted = backup_job(view.backup, cluster, view.remaining_s)
+        if supersedes(wanted, job.blocked_hash):
+            return (_delete(job, SUPERSEDED),)
     if job.state == "Running" or job.deleting:
         return _wait_for_job(job, "Running", "taking the backup")
     if job.state == "Failed":

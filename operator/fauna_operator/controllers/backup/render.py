@@ -176,11 +176,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         },
         "spec": spec,
     }
-    manifest = customize_workload(deployment, pod_template(desired.spec, "archive"))
-    digest = names.digest(manifest["spec"])
-    metadata = manifest["metadata"]
-    metadata["annotations"] = {**metadata.get("annotations", {}), names.TEMPLATE_HASH: digest}
-    return manifest
+    return customize_workload(deployment, pod_template(desired.spec, "archive"))
 
 
 def tls_secret(cluster: str) -> str:

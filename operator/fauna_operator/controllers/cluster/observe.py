@@ -20,7 +20,7 @@ from fauna_operator.clients.diagnosis import diagnose_job, diagnose_pod
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster import parse
 from fauna_operator.controllers.cluster.observe_recovery import with_recovery_objects
-from fauna_operator.controllers.job.outcome import job_pods
+from fauna_operator.controllers.job.outcome import blocked_hash, job_pods
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Desired,
@@ -117,8 +117,10 @@ async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) ->
     job = parse.job(item, pods)
     if job.state != "Running":
         return job
-    problem = await diagnose_job(kube, item, job_pods(item, pods))
-    return msgspec.structs.replace(job, problem=problem)
+    own_pods = job_pods(item, pods)
+    problem = await diagnose_job(kube, item, own_pods)
+    blocked = blocked_hash(item, own_pods, problem)
+    return msgspec.structs.replace(job, problem=problem, blocked_hash=blocked)
 
 
 async def _read_restore_requests(

@@ -16,7 +16,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.containers import CONTAINER, termination
+from fauna_operator.model.containers import CONTAINER, container_status, termination
+from fauna_operator.model.problems import Problem
 from fauna_operator.render import names
 
 Object = Mapping[str, Any]
@@ -49,6 +50,14 @@ def job_state(job: Object, pods: Iterable[Object]) -> Literal["Running", "Comple
     if success_message(job, pods) is not None or find_condition(status, "Complete", "True"):
         return "Complete"
     return "Failed" if find_condition(status, "Failed", "True") else "Running"
+
+
+def blocked_hash(job: Object, pods: Iterable[Object], problem: Problem | None) -> str:
+    """Return the template hash of an unfinished Job that `problem` keeps from working, or ""."""
+    is_working = any("running" in container_status(pod).get("state", {}) for pod in pods)
+    if problem is None or is_working:
+        return ""
+    return str(job["metadata"].get("annotations", {}).get(names.TEMPLATE_HASH, ""))
 
 
 def cleanup(job: Object, pods: Iterable[Object]) -> list[Manifest]:

@@ -7,6 +7,7 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.restore.plan import Step
 from fauna_operator.errors import Stale
 from fauna_operator.model.restores import RestoreRequest, RestoreStatus
+from fauna_operator.render.customize import SUPERSEDED
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +33,10 @@ class Actor:
                 await self.kube.create(step.create)
             except Stale as error:
                 raise Stale(f"{kind} {name}: {error}") from error
+        if (job := step.delete) is not None:
+            log.info("%s/%s: delete Job %s: %s", *key, job.name, SUPERSEDED)
+            preconditions = {"uid": job.uid, "resourceVersion": job.resource_version}
+            await self.kube.delete("Job", self.request.namespace, job.name, preconditions)
         if step.status is not None:
             log.info("%s/%s: %s: %s", *key, step.status.phase, step.status.message)
             await self.write_status(step.status)

@@ -42,7 +42,7 @@ from fauna_operator.model.restores import (
     RestoreStatus,
 )
 from fauna_operator.render import names
-from fauna_operator.render.customize import template_error
+from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
 
@@ -68,10 +68,11 @@ class Observation(msgspec.Struct, frozen=True):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """A status to write or an object to create. With neither, the restore waits."""
+    """A status to write, an object to create or a Job to delete. With none, the restore waits."""
 
     status: RestoreStatus | None = None
     create: Manifest | None = None
+    delete: Job | None = None
 
 
 def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
@@ -273,25 +274,10 @@ def _with_default_name(
 
 def _validate(request: RestoreRequest, observed: Observation, now: float) -> Step:
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
-    job, source = observed.validation_job, request.status.source
-    assert source is not None, "the source is stored when the restore leaves Pending"
+    job = observed.validation_job
     if job is None:
-        job_spec = RestoreJobSpec(
-            name=validation_job_name(request),
-            pvc_uid=request.uid,
-            member_id=1,
-            cluster_id=source.cluster_id or UNUSED_CLUSTER_ID,
-            incarnation=1,
-            source=source,
-            target_index=request.spec.source.target_index,
-            target_time=request.spec.source.target_time,
-            min_timestamp_micros=0,
-            timeout=request.spec.timeout,
-            owner=request,
-        )
-        desired = _desired(request, observed)
-        error = template_error(desired.spec, "restore")
-        return _wait(request, now, error) if error else Step(create=trial_job(desired, job_spec))
+        error = template_error(_desired(request, observed).spec, "restore")
+        return _wait(request, now, error) if error else Step(create=_trial_job(request, observed))
     if job.pvc_uid != request.uid:
         why = f"Job {job.name} from an earlier restore with this name still exists"
         conflict = conflict_message("Job", job.name, request.cluster)
@@ -300,9 +286,30 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         return _update_status(
             request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
         )
+    if job.blocked_hash and supersedes(_trial_job(request, observed), job.blocked_hash):
+        return Step(delete=job)
     if job.state != "Complete":
         return _wait(request, now, job.progress("validating the backup"))
     return _after_validation(request, observed, job, now)
+
+
+def _trial_job(request: RestoreRequest, observed: Observation) -> Manifest:
+    source = request.status.source
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    job_spec = RestoreJobSpec(
+        name=validation_job_name(request),
+        pvc_uid=request.uid,
+        member_id=1,
+        cluster_id=source.cluster_id or UNUSED_CLUSTER_ID,
+        incarnation=1,
+        source=source,
+        target_index=request.spec.source.target_index,
+        target_time=request.spec.source.target_time,
+        min_timestamp_micros=0,
+        timeout=request.spec.timeout,
+        owner=request,
+    )
+    return trial_job(_desired(request, observed), job_spec)
 
 
 def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:

@@ -11,7 +11,7 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.plan.fencing import updated_restore_status
 from fauna_operator.controllers.restore.act import Actor
 from fauna_operator.controllers.restore.observe import observe
-from fauna_operator.controllers.restore.plan import plan
+from fauna_operator.controllers.restore.plan import Step, plan
 from fauna_operator.model import RestoreRequest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, TERMINAL_PHASES
 from fauna_operator.runtime.reconciler import Key, Reconciler
@@ -48,7 +48,7 @@ class RestoreReconciler(Reconciler):
         await actor.perform(step)
         if step.status is not None and step.status.phase in CLUSTER_OWNED_PHASES:
             self._wake("FaunaCluster", self._namespace, request.cluster)
-        acted = step.status is not None or step.create is not None
+        acted = step != Step()
         return 0.0 if acted and request.status.phase not in CLUSTER_OWNED_PHASES else WAITING_S
 
     async def _report_last_error(self, actor: Actor, now: float) -> bool:

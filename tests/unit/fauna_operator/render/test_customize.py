@@ -11,7 +11,8 @@ from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import Desired
 from fauna_operator.model.containers import container_spec
 from fauna_operator.render import template_hash
-from fauna_operator.render.customize import KINDS, template_error
+from fauna_operator.render.customize import ID_FIELDS, KINDS, template_error
+from fauna_operator.render.listing import listing_pod
 from support.chart import ROOT
 from support.k8s import fake_cluster
 from support.k8s.rendered_pods import cluster, first_step, pods
@@ -51,7 +52,7 @@ def test_specific_template_overrides_all_and_only_members_affect_the_hash() -> N
         chosen = {kind: {"metadata": {"labels": {"a": "b"}}} for kind in kinds}
         return template_hash(Desired.from_resource(cluster(podTemplates=chosen)))
 
-    assert ["all", "backup", "backup", "restore", "restore", "archive"] == accounts
+    assert ["all", "backup", "backup", "restore", "restore", "restore", "archive"] == accounts
     assert digest() == digest(*KINDS[1:]) != digest("member")
 
 
@@ -70,7 +71,29 @@ def test_every_pod_has_a_cpu_limit_if_the_members_have_one(limit: object, inheri
     found = pods(resources={"limits": {"cpu": limit}})
     limits = [container_spec(pod)["resources"]["limits"]["cpu"] for pod in found.values()]
 
-    assert [limit, inherited, inherited, limit, limit, inherited] == limits
+    assert [limit, inherited, inherited, limit, limit, limit, inherited] == limits
+
+
+def test_null_group_counts_as_no_group() -> None:
+    pod = pods(podTemplates={"all": {"spec": {"securityContext": {"fsGroup": None}}}})["member"]
+
+    assert {0o444} == {v["secret"]["defaultMode"] for v in pod["spec"]["volumes"] if "secret" in v}
+
+
+def test_sidecar_may_mount_a_volume_that_only_some_pods_have() -> None:
+    mounts = [{"name": name, "mountPath": f"/{name}"} for name in ("data", "tls", "scratch", "tmp")]
+    sidecar = {"name": "agent", "volumeMounts": mounts}
+
+    for pod in pods(podTemplates={"all": {"spec": {"initContainers": [sidecar]}}}).values():
+        volumes = [each["name"] for each in pod["spec"]["volumes"]]
+        assert [1, 1, 1, 1] == [volumes.count(mount["name"]) for mount in mounts]
+
+
+def test_listing_needs_no_template_for_a_cpu_quota_or_an_assigned_user_id() -> None:
+    pod = listing_pod(Desired.from_resource(cluster()).spec, [], 60)
+
+    assert "cpu" in container_spec(pod)["resources"]["limits"]
+    assert not set(ID_FIELDS) & set(pod["spec"]["securityContext"])
 
 
 def test_probe_timings_apply_only_to_pods_that_have_the_probe() -> None:

@@ -35,6 +35,7 @@ from fauna_operator.model import (
 from fauna_operator.model.actions import Notice
 from fauna_operator.model.identity import IdentityMismatch, merge
 from fauna_operator.render import names, pvc_annotations
+from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.inspection import inspection_job
 
 PVC = "PersistentVolumeClaim"
@@ -238,6 +239,8 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
         return Outcome(tuple(Create(inspection_job(view.desired, pvc)) for pvc in missing))
     for pvc, job in jobs.items():
         assert job is not None, "the missing Jobs were created above"
+        if supersedes(inspection_job(view.desired, pvc), job.blocked_hash):
+            return Outcome((Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED),))
         if job.state == "Running":
             return Outcome.stop("Adopting", f"Job {job.name} is inspecting the copy {pvc.name}")
         if job.state == "Complete" and not job.result:

@@ -45,6 +45,7 @@ from fauna_operator.model.restores import (
     ExternalBackup,
     RestoreRequest,
 )
+from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.names import RESTORE
 from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
 
@@ -223,12 +224,15 @@ def _result_fields(job: Job) -> dict[str, object]:
 def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Action | None]:
     """Return the existing Job, if any, and the action needed to get one for this PVC, if any."""
     job = next((job for job in view.observed.jobs if job.name == job_spec.name), None)
+    spec = view.desired.spec
+    if good := view.observed.inventory.templates.spec:  # the current image may be untested
+        templates = (good if "restore" in view.template_errors else spec).pod_templates
+        spec = msgspec.structs.replace(spec, image=good.image, pod_templates=templates)
+    wanted = restore_job(msgspec.structs.replace(view.desired, spec=spec), job_spec)
     if job is None:
-        good = view.observed.inventory.templates.spec  # the current spec may be untested
-        if good and "restore" not in view.template_errors:  # members do not test this template
-            good = msgspec.structs.replace(good, pod_templates=view.desired.spec.pod_templates)
-        last_good = msgspec.structs.replace(view.desired, spec=good) if good else view.desired
-        return None, Create(restore_job(last_good, job_spec))
+        return None, Create(wanted)
+    if supersedes(wanted, job.blocked_hash):
+        return job, Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED)
     if job.pvc_uid and job.pvc_uid != job_spec.pvc_uid:
         why = "it targets a different PVC"
         return job, Delete("Job", job.name, job.uid, job.resource_version, why)
