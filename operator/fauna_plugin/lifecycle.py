@@ -30,7 +30,7 @@ def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
     get_unpaused(kubectl, name)
     _set_spec(kubectl, name, {"hibernated": True})
-    _follow(kubectl, name, output.is_hibernated, no_wait=no_wait)
+    _follow(kubectl, name, _hibernates, output.is_hibernated, no_wait=no_wait)
 
 
 @click.command()
@@ -41,7 +41,11 @@ def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Start the members of the hibernated cluster NAME on their volumes."""
     get_unpaused(kubectl, name)
     _set_spec(kubectl, name, {"hibernated": False})
-    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+    _follow(kubectl, name, lambda cluster: not _hibernates(cluster), no_wait=no_wait)
+
+
+def _hibernates(cluster: Object) -> bool:
+    return bool(cluster["spec"].get("hibernated"))
 
 
 @click.command()
@@ -55,8 +59,14 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     unavailable while it restarts.
     """
     require_awake(get_unpaused(kubectl, name))
-    _set_spec(kubectl, name, {"restartedAt": _now()})
-    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+    request = _now()
+
+    def is_requested(cluster: Object) -> bool:
+        recorded = (cluster.get("status") or {}).get("restartedAt", "")
+        return bool(cluster["spec"].get("restartedAt", recorded) >= request)
+
+    _set_spec(kubectl, name, {"restartedAt": request})
+    _follow(kubectl, name, is_requested, no_wait=no_wait)
 
 
 @click.command("rotate-ca")
@@ -129,14 +139,23 @@ def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
     require_awake(cluster)
     listed = cluster["spec"].get("replaceMembers")
     if member_id not in (listed or ()):
-        members = [each["name"] for each in (cluster.get("status") or {}).get("members", ())]
+        members = _member_names(cluster)
         if f"{name}-{member_id}" not in members:
             known = ", ".join(members) or "none"
             raise Refused(f"{member} is not a member of {name} (members: {known})")
         path, value = ("/-", member_id) if listed is not None else ("", [member_id])
         patch = [{"op": "add", "path": f"/spec/replaceMembers{path}", "value": value}]
         kubectl.text("patch", CLUSTER, name, "--type=json", "-p", json.dumps(patch))
-    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+    def is_requested(cluster: Object) -> bool:
+        is_gone = f"{name}-{member_id}" not in _member_names(cluster)
+        return is_gone or member_id in cluster["spec"].get("replaceMembers", ())
+
+    _follow(kubectl, name, is_requested, no_wait=no_wait)
+
+
+def _member_names(cluster: Object) -> list[str]:
+    return [each["name"] for each in (cluster.get("status") or {}).get("members", ())]
 
 
 @click.command("set-storage-class")
@@ -158,7 +177,11 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
     except Refused as refused:  # the user may not be allowed to read StorageClasses
         click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
     _set_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
-    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+    def is_requested(cluster: Object) -> bool:
+        return bool(cluster["spec"]["storage"].get("storageClassName") == storage_class)
+
+    _follow(kubectl, name, is_requested, no_wait=no_wait)
 
 
 @click.command()
@@ -276,15 +299,30 @@ def _set_spec(kubectl: Kubectl, name: str, fields: Object) -> None:
 
 
 def _follow(
-    kubectl: Kubectl, name: str, is_done: Callable[[Object], bool], *, no_wait: bool
+    kubectl: Kubectl,
+    name: str,
+    is_requested: Callable[[Object], bool],
+    is_done: Callable[[Object], bool] = output.is_ready,
+    *,
+    no_wait: bool,
 ) -> None:
-    """Wait until `is_done`. Raises `Refused` if the operator has stopped working towards that."""
+    """Wait until `is_done`.
+
+    Raises `Refused` if the operator has stopped working towards that, or if the cluster no longer
+    satisfies `is_requested` because the change was undone.
+    """
     if no_wait:
         click.echo(f"{name}: requested; follow it with kubectl fauna status {name} --wait")
         return
     cluster = wait_with_progress(
-        lambda: kubectl.get(CLUSTER, name), lambda each: is_done(each) or output.has_stopped(each)
+        lambda: kubectl.get(CLUSTER, name),
+        lambda each: not is_requested(each) or is_done(each) or output.has_stopped(each),
     )
+    if not is_requested(cluster):
+        raise Refused(
+            f"the change to the spec of {name} was undone before the operation finished; if a "
+            "GitOps tool manages the cluster, make the change in Git"
+        )
     summary = f"{name}: {output.progress(cluster)}"
     if not is_done(cluster):
         raise Refused(summary)

@@ -60,6 +60,14 @@ elif args[0] == "create":
 elif args[0] == "port-forward":
     print(f"Forwarding from 127.0.0.1:{{store['port']}} -> 8443", flush=True)
     time.sleep(600)
+elif args[:2] == ["patch", "faunaclusters.fauna.dev"] and not store.get("reverts"):
+    spec, patch = store[f"{{args[1]}}/{{args[2]}}"]["spec"], json.loads(args[-1])
+    if "--type=json" in args:
+        value = patch[0]["value"]
+        spec["replaceMembers"] = value if type(value) is list else [*spec["replaceMembers"], value]
+    else:
+        spec.update(patch["spec"])
+    json.dump(store, open({store!r}, "w"))
 elif args[0] in ("patch", "label", "annotate", "delete"):
     pass
 elif args[0] == "logs":
@@ -634,6 +642,18 @@ def test_command_that_cannot_succeed_changes_nothing(
     error = plugin.run(*command.split()).exception
 
     assert (Refused, True, []) == (type(error), message in str(error), writes(plugin))
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["hibernate orders", "restart orders", "replace orders 2", "set-storage-class orders fast"],
+)
+def test_command_fails_if_its_change_is_reverted(plugin: Plugin, command: str) -> None:
+    """The cluster is Ready, but only because a GitOps tool has cancelled the operation."""
+    put_cluster(plugin)
+    plugin.put(reverts=True, storageclass__fast={})
+
+    assert "make the change in Git" in str(plugin.run(*command.split()).exception)
 
 
 def test_restart_fails_if_the_rollout_is_stuck(plugin: Plugin) -> None:
