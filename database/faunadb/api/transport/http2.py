@@ -519,6 +519,10 @@ class Http2:
         """Send GOAWAY once, ahead of any held output.
 
         It rejects no request, because some may be in transit (RFC 9113, 6.8).
+
+        The frame is split between two writes, which become two TLS records in one TCP segment.
+        Node.js sends its queued requests after each record, so its queue is empty when it has the
+        whole frame. That covers requests that were started by something other than a response.
         """
         if self._goaway_sent or self._closed:
             return
@@ -527,7 +531,10 @@ class Http2:
             self._write()
             self._schedule_flush()
         self._holding, self._goaway_sent = False, True
-        self._output.insert(0, _goaway(_STREAM_ID_MAX, ErrorCode.NO_ERROR))
+        frame = _goaway(_STREAM_ID_MAX, ErrorCode.NO_ERROR)
+        if not self._transport.is_closing():
+            self._transport.write(frame[:1])
+        self._output.insert(0, frame[1:])
         self._write()
 
     def _close(self, code: ErrorCode | None = None) -> None:

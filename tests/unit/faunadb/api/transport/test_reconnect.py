@@ -25,6 +25,7 @@ class Connection:
         fake: Any = self
         routes = Mock(handle=self.handle, gate=Mock(pending=0), tenant=lambda *_: ())
         self.now_s, self.output, self.closed = 0.0, b"", False
+        self.writes: list[bytes] = []
         self.state = ServerState(routes, limits, lambda: self.now_s)
         self.server = http2.Http2(self.state, fake, Mock(request_bytes=0))
         self.client = h2.connection.H2Connection()
@@ -35,6 +36,7 @@ class Connection:
 
     def write(self, data: bytes) -> None:
         self.output += data
+        self.writes.append(data)
 
     def close(self) -> None:
         self.closed = True
@@ -136,5 +138,22 @@ def test_old_connection_receives_goaway() -> None:
             await holds(20)
 
         assert ["Headers", "GoAway", "Headers"] == connection.frames()
+
+    asyncio.run(main())
+
+
+def test_goaway_is_split_between_two_writes() -> None:
+    """Each write is a TLS record, and Node.js sends its queued requests between two records."""
+
+    async def main() -> None:
+        connection = Connection()
+        connection.request()
+        await holds(2)
+        connection.state.closing = True
+        connection.server.expire(connection.now_s)
+        await holds(20)
+
+        first, rest = connection.writes[-2:]
+        assert hyperframe.frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize() == first + rest
 
     asyncio.run(main())
