@@ -176,7 +176,19 @@ def empty_volumes(env: RestoreEnvironment) -> None:
     env.groups[1].voters.clear()
 
 
-@pytest.mark.parametrize("lose", [delete_volumes, empty_volumes])
+def delete_nodes(env: RestoreEnvironment) -> None:
+    """Delete the nodes to which the volumes are pinned. Their PVCs stay bound."""
+    for member_id in (1, 2, 3):
+        pinned = {"key": "kubernetes.io/hostname", "operator": "In", "values": [f"n{member_id}"]}
+        affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [pinned]}]}}
+        metadata, spec = {"name": f"pv-{member_id}"}, {"nodeAffinity": affinity}
+        env.put({"kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+        env.objects[PVC, f"data-{NAME}-{member_id}"]["spec"]["volumeName"] = metadata["name"]
+        del env.objects["Node", f"n{member_id}"], env.objects["Pod", f"{NAME}-{member_id}"]
+    env.unschedulable = {1, 2, 3}
+
+
+@pytest.mark.parametrize("lose", [delete_volumes, empty_volumes, delete_nodes])
 def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
     lose: Callable[[RestoreEnvironment], None],
 ) -> None:
@@ -252,6 +264,12 @@ def not_enabled(env: RestoreEnvironment) -> None:
     delete_volumes(env)
 
 
+def hibernated(env: RestoreEnvironment) -> None:
+    env.objects[names.KIND, NAME]["spec"]["hibernated"] = True
+    run(env)
+    delete_volumes(env)
+
+
 def volumes_not_listable(env: RestoreEnvironment) -> None:
     async def find(kind: str, namespace: str, selector: str = "") -> list[Object]:
         if kind == "PersistentVolume":
@@ -278,6 +296,7 @@ def automatic() -> RestoreEnvironment:
         (one_retained, "the retained PersistentVolume pv-7"),
         (one_quarantined, f"the quarantined PVC data-{NAME}-2"),
         (not_enabled, ""),
+        (hibernated, ""),
         (volumes_not_listable, "cannot list PersistentVolumes"),
     ],
 )
