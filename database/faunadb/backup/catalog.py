@@ -46,6 +46,9 @@ from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
 
 READERS = 8  # manifests that are read concurrently
+# Segments that are searched for the end of a timeline without a usable backup. If it has other
+# keys, no segment is readable, and an unlimited search would download its whole archive.
+SEARCHED_SEGMENTS_MAX = 8
 _COPY_OBJECT = re.compile(r"(copy-[0-9a-f]{8})/(.+)")
 _BACKUP_OBJECT = re.compile(r"(?:(.+)/)?([0-9a-f]{32})/([^/]+)/([^/]+)")
 
@@ -80,6 +83,7 @@ class Timeline(msgspec.Struct, frozen=True):
     archive_bytes: int
     last_ts: int  # the last known transaction, whether or not it can be restored
     subfolder: str = ""  # the folder of a copy; "" for the store itself
+    first_backup_us: int = 0  # even if that backup is damaged; 0 if no manifest is readable
 
     @property
     def folder(self) -> str:
@@ -113,10 +117,23 @@ class Catalog(NamedTuple):
     unusable: tuple[UnusableBackup, ...]
     other_prefixes: tuple[str, ...]  # folders of the store that hold backups of their own
 
+    def without(self, manifest: Manifest, problem: str) -> "Catalog":
+        """Return the catalog in which one of the usable backups has become unusable."""
+        timelines, unusable = [], list(self.unusable)
+        for timeline in self.timelines:
+            kept = tuple(each for each in timeline.backups if each.manifest is not manifest)
+            if len(kept) < len(timeline.backups):
+                unusable.append(UnusableBackup(timeline.folder, manifest.backup_id, problem))
+            timelines.append(msgspec.structs.replace(timeline, backups=kept))
+        return self._replace(timelines=tuple(timelines), unusable=tuple(unusable))
+
 
 class _Found(NamedTuple):
+    """A readable manifest. It proves that its timeline exists, even if a part is damaged."""
+
     manifest: Manifest
     key_id: str = ""
+    damage: UnusableBackup | None = None
 
 
 def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
@@ -160,13 +177,10 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
         _read_timeline(objects, key, found, {name: sizes[name] for name in archives[key]})
         for key, found in manifests.items()
     ]
+    unusable = (each.damage if isinstance(each, _Found) else each for each in backups)
     return Catalog(
         tuple(msgspec.structs.replace(each, subfolder=subfolder) for each in timelines),
-        tuple(
-            each._replace(folder=prefix + each.folder)
-            for each in backups
-            if isinstance(each, UnusableBackup)
-        ),
+        tuple(each._replace(folder=prefix + each.folder) for each in unusable if each),
         tuple(sorted(other_prefixes)),
     )
 
@@ -187,7 +201,8 @@ def _read_backup(
         return UnusableBackup(*ids, f"damaged: {detail}")
     for part in found.manifest.parts:
         if not part.has_size(sizes.get(f"{folder}/{part.name}")):
-            return UnusableBackup(*ids, f"damaged: {part.name} is missing or has the wrong size")
+            problem = f"damaged: {part.name} is missing or has the wrong size"
+            return found._replace(damage=UnusableBackup(*ids, problem))
     return found
 
 
@@ -209,22 +224,24 @@ def _read_timeline(
 ) -> Timeline:
     listing = parse_listing(name for name in archive if name.startswith(archive_folder(*key)))
     reader = _SegmentTimes(objects)
+    manifests = sorted(manifests, key=lambda each: (each.manifest.index, each.manifest.created))
     backups = tuple(
         msgspec.structs.replace(_with_window(manifest, listing, reader), key_id=key_id)
-        for manifest, key_id in sorted(
-            manifests, key=lambda each: (each.manifest.index, each.manifest.created)
-        )
+        for manifest, key_id, damage in manifests
+        if damage is None
     )
-    _, archived_ts = reader.end_of(list(listing.segments))
+    searched = listing.segments if backups else listing.segments[-SEARCHED_SEGMENTS_MAX:]
+    _, archived_ts = reader.end_of(list(searched))
     return Timeline(
         cluster=next(
-            (each.manifest.cluster for each in backups[::-1] if each.manifest.cluster), ""
+            (each.manifest.cluster for each in manifests[::-1] if each.manifest.cluster), ""
         ),
         cluster_id=key[0],
         incarnation=key[1],
         backups=backups,
         archive_bytes=sum(archive.values()),
         last_ts=max([archived_ts, *(each.last_ts for each in backups)]),
+        first_backup_us=min((parse_time(each.manifest.created) for each in manifests), default=0),
     )
 
 
@@ -291,7 +308,7 @@ def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
     ]
     began: dict[str, int] = {}
     for each in timelines:
-        if each.backups:
+        if each.first_backup_us:
             began.setdefault(each.folder, began_us(each))
     timelines.sort(key=lambda each: (each.cluster, began.get(each.folder, 0), each.folder))
     # Clusters that only share a name may have run at the same time, so they are kept apart.
@@ -308,4 +325,4 @@ def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
 
 def began_us(timeline: Timeline) -> int:
     """Return the time of a timeline's first backup or, without any, of its last transaction."""
-    return min((each.created_us for each in timeline.backups), default=timeline.last_ts)
+    return timeline.first_backup_us or timeline.last_ts

@@ -31,6 +31,7 @@ from faunadb.backup.archive_format import (
     archive_folder,
     decode_segment,
     gap_error_after,
+    parse_incarnation,
     parse_listing,
     segments_covering,
 )
@@ -191,7 +192,10 @@ def parse_time(text: str) -> int:
         found = None
     if found is None or found.tzinfo is None:
         raise ValueError(f"{text!r} is not a time like 2026-11-22T10:00:00Z")
-    return (found - dt.datetime(1970, 1, 1, tzinfo=dt.UTC)) // dt.timedelta(microseconds=1)
+    us = (found - dt.datetime(1970, 1, 1, tzinfo=dt.UTC)) // dt.timedelta(microseconds=1)
+    if not 0 <= us <= _TIME_US_MAX:
+        raise ValueError(f"{text!r} is not between the years 1970 and 9999")
+    return us
 
 
 def format_time(us: int) -> str:
@@ -246,7 +250,21 @@ def _check_reaches(
     raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
         f"{format_time(ts_us)} is after the last archived transaction, which is at"
-        f" {format_time(last_ts)} (the archive ends at entry {covered_to})",
+        f" {format_time(last_ts)} (the archive ends at entry {covered_to})"
+        + _later_incarnation_hint(objects, manifest),
+    )
+
+
+def _later_incarnation_hint(objects: ObjectStore, manifest: Manifest) -> str:
+    """Return the end of an error message if the cluster was restored after the backup, or ""."""
+    keys = _keys(objects, f"{manifest.cluster_id}/{LOG}")
+    found = filter(None, (parse_incarnation(key, manifest.cluster_id) for key in keys))
+    newest = max((each.number for each in found), default=0)
+    if newest <= manifest.incarnation:
+        return ""
+    return (
+        "; the cluster was restored after this backup, so for a later time use a backup of"
+        f" incarnation {newest}, or restore by cluster name"
     )
 
 

@@ -9,7 +9,6 @@ requested. If the request is ambiguous or out of reach, the error lists what the
 """
 
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import NamedTuple
 
 from faunadb.backup.archive_format import TargetUnreachable
@@ -20,6 +19,7 @@ from faunadb.backup.replay import Target, format_time
 # Transaction times run ahead of the clock for a while after a restore. A timeline counts as
 # concurrent with its successor only if its transactions continue for longer than this.
 OVERLAP_US_MAX = 600_000_000
+CLOCK_LEAD_DURATION_US = 1_200_000_000  # how long they run ahead after a restore in place
 LISTED_MAX = 6  # items in one message, which must fit in a container's termination message
 
 
@@ -52,7 +52,7 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
     timelines = _matching_timelines(catalog, query)
     if query.target.ts_us is not None:
         backup, target = _at_time(timelines, query, query.target.ts_us)
-        warnings: list[str] = []
+        warnings = _clock_warnings(timelines, backup, query.target.ts_us)
     elif query.target.index is None and not query.replays:
         backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
     else:
@@ -60,6 +60,11 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
         warnings = _latest_warnings(catalog, timelines, backup) if target != query.target else []
     if refused := _refusal_warning(catalog, timelines, query):
         warnings.append(refused)
+    found, preferred = _label(timelines[0]), query.preferred_cluster
+    if found not in (query.cluster, preferred) and preferred.endswith(f"/{query.cluster}"):
+        warnings.append(
+            f"the data is that of {found}, because the store has no usable backup of {preferred}"
+        )
     if backup.manifest.verified == "none":
         warnings.append(f"backup {backup.manifest.backup_id} was not verified when it was taken")
     subfolder = next(each.subfolder for each in timelines if backup in each.backups)
@@ -88,8 +93,9 @@ def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]
         and query.incarnation in (0, each.incarnation.number)
         and (not query.backup_id or _candidates(each, query))
     ]
-    names = sorted({_label(each) for each in found if each.backups})
-    if not names:
+    # A cluster whose backups are all damaged still counts, so that no namesake takes its place.
+    names = sorted({_label(each) for each in found if each.first_backup_us})
+    if not any(each.backups for each in found):
         raise TargetUnreachable("no_match", _nothing_found(catalog, query))
     if len(names) > 1 and query.preferred_cluster not in names:
         raise TargetUnreachable(
@@ -121,15 +127,15 @@ def _nothing_found(catalog: Catalog, query: RestoreQuery) -> str:
 def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Backup, Target]:
     """Select the end of the newest timeline, or the requested log index in it."""
     newest, index = timelines[-1], query.target.index
-    for earlier, later in pairwise(each for each in timelines if each.backups):
+    for earlier in (each for each in timelines[:-1] if each.backups and newest.backups):
         active_us = max(earlier.last_ts - OVERLAP_US_MAX, *(b.created_us for b in earlier.backups))
-        if later is newest and active_us > began_us(later):
-            raise _concurrent((earlier, later))
+        if active_us > began_us(newest):
+            raise _concurrent((earlier, newest))
     backups = _candidates(newest, query)
     if not backups:
         raise TargetUnreachable(
             "no_backup",
-            f"{_describe(newest)} replaced the earlier ones but has no usable backup, so its"
+            f"{_describe(newest)} is the newest but has no usable backup, so its"
             f" latest state cannot be restored; {_recoverable(timelines)}",
         )
     if index is None:
@@ -168,10 +174,30 @@ def _at_time(
     return best, Target(index=best.last_index) if ts_us > best.last_ts else query.target
 
 
+def _clock_warnings(timelines: Sequence[Timeline], backup: Backup, ts_us: int) -> list[str]:
+    """Return a warning if a wall-clock time selects an older state than the user expects."""
+    timeline = next(each for each in timelines if backup in each.backups)
+    followed_restore = timeline.incarnation.number > 1 and any(
+        not each.manifest.open_for_clients and ts_us < each.created_us + CLOCK_LEAD_DURATION_US
+        for each in timeline.backups
+    )
+    text = (
+        "the target is soon after an earlier restore, when cluster time was up to a minute ahead of"
+        " the wall clock; if it is not a transaction time, writes made before it can be missing"
+    )
+    return [text] if followed_restore else []
+
+
 def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Backup) -> list[str]:
     """Return the reasons that the latest recoverable point may not be the data that is wanted."""
     folder = timelines[-1].folder
     warnings = [backup.limit] if backup.limit else []
+    newest = max(each.incarnation.number for each in catalog.timelines if each.folder == folder)
+    if newest > backup.manifest.incarnation:
+        warnings.append(
+            f"{_describe(timelines[-1])} was replaced by incarnation {newest},"
+            " whose writes are not restored"
+        )
     earlier = {each.folder: each.last_ts for each in timelines if each.folder != folder}
     if earlier:
         ends = [f"{key} until {format_time(last_ts)}" for key, last_ts in earlier.items()]

@@ -69,6 +69,8 @@ def summarize(text: str) -> str:
             hint = "check the endpoint's certificate, and configure its CA if that is private"
     else:
         what, hint = _sentence(re.sub(r"\?\S+|<.*", "", message, flags=re.DOTALL)), ""
+        if "object with invalid path" in message:  # the client library fails the whole listing
+            hint = "rename that object, or restore by cluster ID, which lists only that cluster"
     if request is not None and _TOKEN_REQUEST.search(request[1]):
         what = f"cannot obtain credentials from the environment: {what}"
         hint = "configure credentials, or check the workload identity"

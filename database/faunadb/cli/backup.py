@@ -32,6 +32,7 @@ from faunadb.backup.create import (
     verify_backup,
 )
 from faunadb.backup.encrypted_store import EncryptedStore
+from faunadb.backup.encryption import Refused
 from faunadb.backup.object_store import (
     InvalidStoreConfig,
     ObjectStore,
@@ -159,18 +160,47 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
 
 
 def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
-    """Return the backup and the target to restore. Raises `TargetUnreachable`."""
+    """Return the target to restore, and a backup whose parts have been read back.
+
+    Raises `TargetUnreachable` or `Corrupt`.
+    """
     query = _query(options)
     if query is None:
         ids = options["from_cluster_id"], options["backup_id"]
         found = _require_manifest(context.objects, *ids, options["manifest_sha256"])
+        verify.read_back(context.objects, found, context.progress)
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
-    point = select(read_catalog(context.objects, query.cluster_id), query)
+    catalog = read_catalog(context.objects, query.cluster_id)
+    point = select(catalog, query)
+    while damage := _find_damage(context, point, options["manifest_sha256"]):
+        context.progress.stage("backup_skipped", error=damage.detail)
+        catalog = catalog.without(point.manifest, f"damaged: {damage.detail}")
+        try:
+            point = select(catalog, query)
+        except TargetUnreachable:
+            raise damage from None
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **_source_fields(point)
     )
     return point
+
+
+def _find_damage(context: BackupContext, point: RestorePoint, sha256: str) -> Corrupt | None:
+    """Read a backup back, and return the error if a part is damaged.
+
+    Raises `Refused`, because a missing key or a forgery is no reason to choose an older backup.
+    """
+    objects = Subfolder(context.objects, point.subfolder)
+    # Without a key, the catalog has only the summary of an encrypted manifest.
+    found = _require_manifest(objects, point.manifest.cluster_id, point.manifest.backup_id, sha256)
+    try:
+        verify.read_back(objects, found, context.progress)
+    except Refused:
+        raise
+    except Corrupt as damage:
+        return damage
+    return None
 
 
 def _source_fields(point: RestorePoint) -> dict[str, Any]:
@@ -250,20 +280,15 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
 
 
 def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the point that a restore would reach, ignoring the data directory. Raises
-    `Corrupt`.
+    """Return the point that a restore would reach, ignoring the data directory.
+
+    Reads every object that the restore needs, because the operator stops the members after a dry
+    run. Raises `Corrupt`.
     """
     selected = _select_point(context, options)
     objects = Subfolder(context.objects, selected.subfolder)
     ids = selected.manifest.cluster_id, selected.manifest.backup_id
     manifest = _require_manifest(objects, *ids, options["manifest_sha256"])
-    if part := verify.missing_part(objects, manifest):
-        raise Corrupt(
-            "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
-        )
-    if options["encryption_key_dir"] or options["manifest_sha256"]:
-        # The operator stops the members after a dry run, so a forged part must be found now.
-        verify.read_back(objects, manifest, context.progress)
     plan = replay.make_plan(objects, manifest, selected.target)
     point = replay.predict_end(plan, objects, context.progress)
     return {

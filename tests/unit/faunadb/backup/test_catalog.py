@@ -50,8 +50,8 @@ def refusal(objects: ObjectStore, at: float | None = None, **query: Any) -> str:
     return f"{caught.value.reason}: {caught.value.detail}"
 
 
-def warnings(objects: ObjectStore) -> str:
-    return "; ".join(select(read_catalog(objects), RestoreQuery()).warnings)
+def warnings(objects: ObjectStore, **query: Any) -> str:
+    return "; ".join(select(read_catalog(objects), RestoreQuery(**query)).warnings)
 
 
 def windows(objects: ObjectStore) -> list[list[tuple[int, int]]]:
@@ -174,6 +174,72 @@ def test_clusters_that_ran_concurrently_under_one_name_are_ambiguous(
     assert "at the same time" in refusal(objects)
     assert "at the same time" in refusal(objects, 30)
     assert ("twin", 40) == restore(objects, cluster_id=OTHER_ID)
+
+
+def test_twin_that_was_restored_in_place_is_still_ambiguous(
+    objects: ObjectStore, orders: History
+) -> None:
+    twin = History(objects, cluster_id=OTHER_ID)
+    twin.write(3).backup("twin", 3)
+    twin.restored_to(2).backup("base", 10, is_open=False)
+    orders.write(41).archive(8, 8)
+
+    assert "at the same time" in refusal(objects)
+
+
+@pytest.mark.parametrize("successor", [{"incarnation": 2}, {"cluster_id": OTHER_ID}])
+@pytest.mark.usefixtures("orders")
+def test_damaged_backup_does_not_make_an_earlier_timeline_the_latest(
+    objects: ObjectStore, successor: dict[str, Any]
+) -> None:
+    objects.delete(History(objects, **successor).write(30).backup("only", 31))
+
+    assert "is the newest but has no usable backup" in refusal(objects)
+    assert ("b4", 6) == restore(objects, 6)
+
+
+@pytest.mark.usefixtures("orders")
+def test_damaged_backup_is_not_replaced_by_one_from_another_namespace(objects: ObjectStore) -> None:
+    objects.delete(History(objects, "staging/orders", OTHER_ID).write(30).backup("only", 31))
+
+    refused = refusal(objects, cluster="orders", preferred_cluster="staging/orders")
+
+    assert refused.startswith("no_backup")
+
+
+@pytest.mark.usefixtures("orders")
+def test_cluster_of_another_namespace_is_selected_with_a_warning(objects: ObjectStore) -> None:
+    assert "" == warnings(objects, cluster="orders", preferred_cluster="shop/orders")
+    assert "" == warnings(objects, cluster="shop/orders", preferred_cluster="staging/orders")
+    assert "that of shop/orders, because the store has no usable backup of staging/orders" in (
+        warnings(objects, cluster="orders", preferred_cluster="staging/orders")
+    )
+
+
+def test_backup_from_before_a_restore_points_to_the_later_incarnation(
+    objects: ObjectStore, orders: History
+) -> None:
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=False)
+    restored.write(11).archive(4, 4)
+
+    assert "was replaced by incarnation 2" in warnings(objects, backup_id="b4")
+    assert "" == warnings(objects, backup_id="base")
+    manifest = select(read_catalog(objects), RestoreQuery(backup_id="b4")).manifest
+    with pytest.raises(TargetUnreachable, match="use a backup of incarnation 2"):
+        make_plan(objects, manifest, Target(ts_us=minute(11)))
+
+
+def test_time_soon_after_a_restore_warns_that_cluster_time_was_ahead(
+    objects: ObjectStore, orders: History
+) -> None:
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=False)
+    restored.write(11, 12, 40).archive(4, 6)
+
+    texts = [warnings(objects, target=Target(ts_us=minute(at))) for at in (5, 11.5, 35)]
+
+    assert [False, True, False] == ["ahead of the wall clock" in text for text in texts]
 
 
 @pytest.mark.usefixtures("orders")

@@ -207,6 +207,15 @@ def test_error_response_is_summarized_without_markup_or_signature(
     assert "sig=secret" in service.requests[0]
 
 
+def test_foreign_object_that_breaks_the_listing_is_named(service: Service, tmp_path: Path) -> None:
+    folder = credentials(tmp_path, access_key_id="a", secret_access_key="s")
+    fields = "<Key>logs//1</Key><Size>0</Size><LastModified>2020-01-01T00:00:00Z</LastModified>"
+    service.response = 200, f"<ListBucketResult><Contents>{fields}</Contents></ListBucketResult>"
+
+    with pytest.raises(StoreFailed, match=r"logs//1.*; rename that object, or .* cluster ID"):
+        [*open_store(f"s3://b?endpoint={service.http}", folder).list("")]
+
+
 def test_unreachable_endpoint_is_summarized(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -211,6 +211,22 @@ def test_forged_backup_is_never_selected(env: Env) -> None:
     assert "forged/manifest.json is not encrypted" in error(env.restore("--backup-id=forged"))
 
 
+def test_archive_of_a_cluster_with_other_keys_is_not_downloaded(
+    env: Env, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    env.fill()
+    neighbor = History(env.plain, "shop/users", "d2" * 16)
+    neighbor.write(1).backup("b1", 1.5)
+    segments = {neighbor.write(at).archive(at + 1, at + 1) for at in range(2, 50)}
+    read, get = set(), FolderObjectStore.get
+    monkeypatch.setattr(
+        FolderObjectStore, "get", lambda self, key, limit: read.add(key) or get(self, key, limit)
+    )
+
+    assert minute(4) == result(env.restore("--from-cluster=orders", "--dry-run"))["txn_ts"]
+    assert len(read & segments) < len(segments) / 4
+
+
 def test_rotation_keeps_old_objects_readable_until_their_key_is_removed(env: Env) -> None:
     env.fill()
     (env.keys / "current").rename(env.keys / "2026")

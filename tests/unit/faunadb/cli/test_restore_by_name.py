@@ -33,6 +33,11 @@ def restore(tmp_path: Path, *arguments: str) -> Result:
     return run(tmp_path, "restore", f"--data-dir={tmp_path}/data", *identity, *arguments)
 
 
+def overwrite(history: History, key: str) -> None:
+    """Damage an object without changing its size."""
+    history.objects.put(key, bytes(len(history.objects.get(key, 10**6))))
+
+
 def result(outcome: Result) -> Any:
     assert 0 == outcome.exit_code, outcome.output
     return json.loads(outcome.stdout)
@@ -52,18 +57,56 @@ def test_listing_shows_name_time_size_and_recoverable_range(tmp_path: Path) -> N
 def test_retry_restores_the_point_that_the_first_attempt_selected(
     tmp_path: Path, orders: History
 ) -> None:
-    """The first attempt fails on a damaged part. The store then gains later data."""
-    key = orders.backup("b3", 3.5)
-    orders.objects.put(key, bytes(len(orders.objects.get(key, 10**6))))
+    """The first attempt fails on a damaged segment. The store then gains later data."""
+    overwrite(orders, orders.archive(1, 4))
+    orders.write(4).archive(5, 5)
     assert 78 == restore(tmp_path, "--from-cluster=orders").exit_code
-    orders.backup("b3", 3.5)
-    orders.write(4).backup("b4", 4.5)
+    orders.archive(1, 4)
+    orders.write(5).backup("b5", 5.5)
 
     for _ in range(2):  # the second run finds the completed restore
         restored = result(restore(tmp_path, "--from-cluster=orders"))
-        assert ("b3", minute(3)) == (restored["backup_id"], restored["txn_ts"])
+        assert ("b2", minute(4)) == (restored["backup_id"], restored["txn_ts"])
     latest = result(restore(tmp_path, "--target-time=latest", "--dry-run"))
-    assert ("b4", CLUSTER_ID) == (latest["backup_id"], latest["from_cluster_id"])
+    assert ("b5", CLUSTER_ID) == (latest["backup_id"], latest["from_cluster_id"])
+
+
+@pytest.mark.parametrize("mode", [("--dry-run",), ()])
+def test_corrupt_backup_is_skipped_unless_it_is_named_or_the_only_one(
+    tmp_path: Path, orders: History, mode: tuple[str, ...]
+) -> None:
+    part = orders.backup("b3", 3.5)
+    overwrite(orders, part)
+    by_id = (f"--from-cluster-id={CLUSTER_ID}", "--backup-id=b3", "--dry-run")
+    for arguments in (by_id, ("--backup-id=b3", *mode)):
+        refused = restore(tmp_path, *arguments)
+        assert (78, True) == (refused.exit_code, part in refused.output)
+
+    restored = result(restore(tmp_path, *mode))
+
+    assert ("b2", minute(3)) == (restored["backup_id"], restored["txn_ts"])
+    assert ["incomplete or damaged backups were skipped: b3"] == restored["warnings"]
+    overwrite(orders, orders.backup("b2", 2.5))
+    assert 78 == restore(tmp_path, "--dry-run").exit_code
+
+
+@pytest.mark.usefixtures("orders")
+@pytest.mark.parametrize(
+    ("time", "index", "last"),
+    [("latest", 4, 3), ("2027-01-15T08:03:00Z", None, 3), ("2027-01-15T13:32:30+05:30", None, 2)],
+)
+def test_dry_run_reports_an_index_as_the_target_only_for_latest(
+    tmp_path: Path, time: str, index: int | None, last: int
+) -> None:
+    trial = result(restore(tmp_path, f"--target-time={time}", "--dry-run"))
+
+    assert (index, minute(last)) == (trial["target_index"], trial["txn_ts"])
+
+
+@pytest.mark.usefixtures("orders")
+@pytest.mark.parametrize("time", ["0001-01-01T00:00:00+01:00", "9999-12-31T23:59:59-01:00"])
+def test_time_beyond_the_calendar_is_a_usage_error(tmp_path: Path, time: str) -> None:
+    assert 64 == restore(tmp_path, f"--target-time={time}", "--dry-run").exit_code
 
 
 @pytest.mark.usefixtures("orders")
