@@ -200,6 +200,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     if not result.get("backup_id"):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
         return _update_status(request, now, phase=FAILED, message=why)
+    keeps_time = request.target_time not in ("", LATEST) and not result.get("target_index")
     storage = source.storage.below(result.get("subfolder", ""))
     selected = ExternalBackup(
         storage,
@@ -212,7 +213,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
         now,
         message=f"selected backup {selected.backup_id} and entry {result['index']}",
         source=selected,
-        target_index=int(result.get("target_index") or 0),
+        target_index=0 if keeps_time else int(result["index"]),
         restored_time=iso(result["txn_ts"] / 1e6) if result.get("txn_ts") else "",
         warnings=tuple(result.get("warnings", ())),
     )
