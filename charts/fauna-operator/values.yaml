@@ -36,6 +36,15 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 podSecurityContext: {}
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+extraContainers: []
+extraInitContainers: []
 monitoring:
   podMonitor: Auto
   prometheusRule: Auto

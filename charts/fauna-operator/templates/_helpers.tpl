@@ -39,8 +39,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.memberImage.repository | default $sibling }}:{{ .Values.memberImage.tag | default .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 
+{{- define "fauna-operator.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default .Release.Name }}
+{{- end -}}
+
 {{- define "fauna-operator.account" -}}
-system:serviceaccount:{{ .Release.Namespace }}:{{ .Release.Name }}
+system:serviceaccount:{{ .Release.Namespace }}:{{ include "fauna-operator.serviceAccount" . }}
 {{- end -}}
 
 {{/* "true" if an optional object is enabled, or is set to Auto and its API exists. */}}

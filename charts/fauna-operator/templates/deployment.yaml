@@ -3,7 +3,9 @@ kind: Deployment
 metadata:
   name: {{ .Release.Name | quote }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{ include "fauna-operator.labels" . | nindent 4 }}
+  labels:
+    {{- include "fauna-operator.labels" . | nindent 4 }}
+    {{- with .Values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   replicas: {{ .Values.replicas }}
   strategy:
@@ -19,7 +21,7 @@ spec:
       annotations: {{ toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ .Release.Name | quote }}
+      serviceAccountName: {{ include "fauna-operator.serviceAccount" . | quote }}
       terminationGracePeriodSeconds: 10
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -33,6 +35,9 @@ spec:
       {{- /* The image names a numeric user, so the pod needs no fixed ID. */}}
       {{- $restricted := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
       securityContext: {{ mergeOverwrite $restricted .Values.podSecurityContext | toYaml | nindent 8 }}
+      {{- with .Values.extraInitContainers }}
+      initContainers: {{ toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: operator
           image: {{ include "fauna-operator.image" . | quote }}
@@ -54,6 +59,7 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: [{name: health, containerPort: 8080}]
           startupProbe:   # on a busy node, startup can take longer than the liveness probe allows
             httpGet: {path: /livez, port: health}
@@ -72,9 +78,14 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          volumeMounts: [{name: tmp, mountPath: /tmp}]
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
           resources: {{ toYaml .Values.resources | nindent 12 }}
-      volumes: [{name: tmp, emptyDir: {sizeLimit: 16Mi}}]
+        {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+      volumes:
+        - {name: tmp, emptyDir: {sizeLimit: 16Mi}}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
       nodeSelector: {{ toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{ toYaml .Values.tolerations | nindent 8 }}
       {{- with .Values.topologySpreadConstraints }}

@@ -1,5 +1,5 @@
 {{- $labels := include "fauna-operator.labels" . | nindent 4 }}
-{{- $subject := printf "- {kind: ServiceAccount, name: %q, namespace: %q}" .Release.Name .Release.Namespace }}
+{{- $subject := printf "- {kind: ServiceAccount, name: %q, namespace: %q}" (include "fauna-operator.serviceAccount" .) .Release.Namespace }}
 {{- $global := include "fauna-operator.global" . }}
 {{- if .Values.watchAllNamespaces }}
 ---

@@ -1,6 +1,11 @@
+{{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "fauna-operator.serviceAccount" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "fauna-operator.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{ toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}

@@ -205,6 +205,27 @@ def test_pvc_policy_exempts_the_operator_and_quarantined_pvcs() -> None:
     assert "['fauna.dev/quarantined'] == 'true'" in validation["expression"]
 
 
+def test_variables_volumes_and_sidecars_are_added_to_the_pod() -> None:
+    kinds = ("Env", "Volumes", "VolumeMounts", "Containers", "InitContainers")
+    found = render(*(f"extra{kind}[0].name=extra" for kind in kinds))
+
+    pod = of_kind(found, "Deployment")[0]["spec"]["template"]["spec"]
+    own = pod["containers"][0]
+    lists = (own["env"], own["volumeMounts"], pod["volumes"], pod["containers"])
+    assert [(True, "extra")] * 4 == [(len(each) > 1, each[-1]["name"]) for each in lists]
+    assert [{"name": "extra"}] == pod["initContainers"]
+
+
+def test_existing_service_account_gets_the_roles_and_passes_the_policies() -> None:
+    found = render("serviceAccount.create=false", "serviceAccount.name=mine")
+
+    pod = of_kind(found, "Deployment")[0]["spec"]["template"]["spec"]
+    subjects = {subject["name"] for each in found for subject in each.get("subjects", ())}
+    assert ("mine", {"mine"}) == (pod["serviceAccountName"], subjects)
+    assert not of_kind(found, "ServiceAccount")
+    assert f"system:serviceaccount:{NAMESPACE}:mine" in json.dumps(found)
+
+
 def test_scheduling_values_and_metadata_reach_the_pod() -> None:
     found = render(
         *("nodeSelector.disk=fast", "tolerations[0].key=a", "tolerations[0].operator=Exists"),
