@@ -8,6 +8,7 @@ import signal
 import socket
 import threading
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -15,6 +16,7 @@ from support.process.cluster import (
     CONNECTION_ERRORS,
     SECRET,
     Cluster,
+    MemberAddress,
     MemberProcess,
     cluster,
     free_addresses,
@@ -142,3 +144,16 @@ def test_member_listens_on_ipv6_and_applies_its_settings() -> None:
         slow = "Set.sequence(0, 100000).map(a => Set.sequence(0, 100000).count()).count()"
         assert "time_out" == member.query(slow).body["error"]["code"]
         assert '"level": "info"' not in member.log.read_text()
+
+
+@pytest.mark.extended
+def test_members_named_by_ipv6_addresses_replicate() -> None:
+    with contextlib.ExitStack() as stack:
+        listen = partial(socket.create_server, ("::1", 0), family=socket.AF_INET6)
+        ports = [stack.enter_context(listen()).getsockname()[1] for _ in range(9)]
+    addresses = [MemberAddress(n + 1, "::1", *ports[3 * n : 3 * n + 3]) for n in range(3)]
+
+    with cluster(3, member_addresses=addresses) as members:
+        members.leader().query('Collection.create({ name: "T" })')
+
+        assert [0, 0, 0] == [documents(member) for member in members.members]

@@ -22,7 +22,7 @@ import aiohttp
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
-from faunadb.net.tls import RenewingContext, split_name
+from faunadb.net.tls import RenewingContext, with_port
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
@@ -178,7 +178,7 @@ class LogSource:
             self._discovered = (*self._discovered, address)[-MEMBERS_MAX:]
 
     def _address(self, peer: dict[str, Any]) -> str:
-        return f"{split_name(peer['name'])[0]}:{self._port}"
+        return with_port(peer["name"], self._port)
 
 
 def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:

@@ -21,7 +21,7 @@ import aiohttp
 
 from faunadb.backup.progress import Progress
 from faunadb.disk.ports import DATA_NAME
-from faunadb.net.tls import RenewingContext
+from faunadb.net.tls import RenewingContext, split_name, with_port
 
 Prefer = Literal["follower", "leader", "any"]
 ADMIN_PORT = 8444
@@ -66,10 +66,7 @@ class FetchedSnapshot:
 
 def admin_address(text: str) -> str:
     """Return `text` as `host:port`, adding the default admin port if it has none."""
-    host, colon, port = text.strip().rpartition(":")
-    if colon and port.isdecimal() and host:
-        return f"{host}:{port}"
-    return f"{text.strip()}:{ADMIN_PORT}"
+    return with_port(text.strip(), split_name(text.strip(), ADMIN_PORT)[1])
 
 
 def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer) -> list[Candidate]:

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from faunadb.net.tls import client_context
+from faunadb.net.tls import client_context, with_port
 from faunadb.server.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
@@ -102,8 +102,7 @@ def _call_with_redirects(
 
 def member_endpoint(endpoint: str, name: str) -> str:
     """Return the admin URL of member `name`, assuming that it uses the port of `endpoint`."""
-    host = name.rpartition(":")[0] or name
-    return f"https://{host}:{urlsplit(endpoint).port or 443}"
+    return f"https://{with_port(name, urlsplit(endpoint).port or 443)}"
 
 
 def print_json(response: Any) -> None:

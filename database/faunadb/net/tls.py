@@ -11,6 +11,7 @@ leaves existing connections open.
 
 import contextlib
 import ssl
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -164,6 +165,10 @@ def certificate_roles(certificate: dict[str, Any] | None) -> frozenset[str]:
 def certificate_matches_name(certificate: dict[str, Any] | None, name: str) -> bool:
     """Return whether the host part of `name` is one of the SANs. Wildcards do not match."""
     host = split_name(name)[0]
+    if ":" in host:  # an IPv6 address has many spellings
+        addresses = _alternative_names(certificate, "IP Address")
+        with contextlib.suppress(ValueError):
+            return ip_address(host) in [ip_address(each.strip()) for each in addresses]
     names = {
         *_alternative_names(certificate, "DNS"),
         *_alternative_names(certificate, "IP Address"),
@@ -171,16 +176,28 @@ def certificate_matches_name(certificate: dict[str, Any] | None, name: str) -> b
     return host in names
 
 
-def split_name(name: str) -> tuple[str, int]:
-    """Split a member name into host and peer port. The default port is 7500.
+def split_name(name: str, default_port: int = 7500) -> tuple[str, int]:
+    """Split a member name into host and peer port. An IPv6 address needs brackets before a port.
 
     >>> split_name("orders-1.orders-members"), split_name("localhost:7502")
     (('orders-1.orders-members', 7500), ('localhost', 7502))
+    >>> split_name("[fd00::1]:7502"), split_name("[fd00::1]"), split_name("fd00::1")
+    (('fd00::1', 7502), ('fd00::1', 7500), ('fd00::1', 7500))
     """
     host, colon, port = name.rpartition(":")
-    if not colon or not port.isdecimal():
-        return name, 7500
-    return host, int(port)
+    if not colon or not port.isdecimal() or (":" in host and not host.endswith("]")):
+        return name.strip("[]"), default_port
+    return host.strip("[]"), int(port)
+
+
+def with_port(name: str, port: int | str) -> str:
+    """Return the host of a member name with another port, as the authority of a URL.
+
+    >>> with_port("orders-1", 8444), with_port("[fd00::1]:7500", 8444)
+    ('orders-1:8444', '[fd00::1]:8444')
+    """
+    host = split_name(name)[0]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _uri_suffixes(certificate: dict[str, Any] | None, prefix: str) -> frozenset[str]:

@@ -26,7 +26,7 @@ from faunadb.disk.flusher import Flusher
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt, TooManyPending
 from faunadb.fql.executor.cursors import KEY_BYTES
-from faunadb.net.tls import split_name
+from faunadb.net.tls import with_port
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.applied_state import AppliedState
 from faunadb.node.driver import MemberDriver
@@ -339,7 +339,7 @@ class MemberDatabase:
             ClientMember(
                 id=peer.id,
                 name=peer.name,
-                endpoint=f"{self._scheme}://{split_name(peer.name)[0]}:{self._client_port}",
+                endpoint=f"{self._scheme}://{with_port(peer.name, self._client_port)}",
                 role="voter" if configuration.is_voter(peer.id) else "learner",
                 leader=peer.id == leader,
             )

@@ -90,16 +90,20 @@ class MemberAddress:
     peer_port: int
 
     @property
+    def url_host(self) -> str:
+        return f"[{self.host}]" if ":" in self.host else self.host
+
+    @property
     def name(self) -> str:
-        return f"{self.host}:{self.peer_port}"
+        return f"{self.url_host}:{self.peer_port}"
 
     @property
     def endpoint(self) -> str:
-        return f"http://{self.host}:{self.client_port}"
+        return f"http://{self.url_host}:{self.client_port}"
 
     @property
     def admin_endpoint(self) -> str:
-        return f"https://{self.host}:{self.admin_port}"
+        return f"https://{self.url_host}:{self.admin_port}"
 
 
 @dataclass
@@ -428,8 +432,8 @@ def serve_arguments(folder: Path, cluster_id: str, address: MemberAddress) -> li
         "--name": address.name,
         "--tls-dir": folder / "tls" / f"m{address.id}",
         "--root-secret-file": folder / "root-secret",
-        "--api-listen": f"{address.host}:{address.client_port}",
-        "--admin-listen": f"{address.host}:{address.admin_port}",
+        "--api-listen": f"{address.url_host}:{address.client_port}",
+        "--admin-listen": f"{address.url_host}:{address.admin_port}",
         "--peer-listen": address.name,
     }
     return ["serve", *(str(arg) for pair in options.items() for arg in pair)]

@@ -282,6 +282,7 @@ def test_only_the_latest_incarnation_is_considered() -> None:
 
 def test_admin_port_is_optional_in_addresses() -> None:
     assert "a.b:8444" == admin_address(" a.b ")
+    assert "[fd00::1]:8444" == admin_address("fd00::1")
     assert "127.0.0.1:9" == admin_address("127.0.0.1:9")
 
 
