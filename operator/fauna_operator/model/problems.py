@@ -15,6 +15,8 @@ from fauna_operator.model.containers import CONTAINER, STARTING_REASONS, contain
 Object = Mapping[str, Any]
 
 DETAIL_CHARS_MAX = 400
+# Part of the API server's message. This rejection has the same status and reason as any other.
+QUOTA_EXCEEDED = "exceeded quota"
 SIDECAR_NOT_READY = "SidecarNotReady"
 # These do not clear until something is corrected. A pod that waits for a node or a volume may start
 # without intervention.

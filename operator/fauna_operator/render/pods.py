@@ -59,6 +59,7 @@ def sample_pod(desired: Desired, kind: str) -> Manifest:
         "name": f"{desired.name}-{kind}-dry-run",
         "namespace": desired.namespace,
         "labels": names.labels(desired, component=kind),
+        "ownerReferences": [names.owner(desired, controller=True)],  # policies may require one
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
     return customize(pod, pod_template(desired.spec, kind))

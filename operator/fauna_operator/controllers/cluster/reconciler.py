@@ -28,10 +28,11 @@ from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.root_secret_status import unconfirmed_members
 from fauna_operator.controllers.cluster.status import status
-from fauna_operator.controllers.cluster.template_check import QUOTA_EXCEEDED, TemplateCheck
+from fauna_operator.controllers.cluster.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan
+from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.events import EventRecorder

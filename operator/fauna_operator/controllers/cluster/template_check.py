@@ -9,13 +9,11 @@ from contextlib import suppress
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
+from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render.customize import KINDS, is_customized, template_error
 from fauna_operator.render.pods import sample_pod
 
 RETRY_S = 10.0  # a rejection can end without a change of the spec
-# The sample is an additional pod, whereas a restarted member reuses its share of the quota. The API
-# server gives this rejection the same status and reason as any other, and checks the quota last.
-QUOTA_EXCEEDED = "exceeded quota"
 
 
 class TemplateCheck:
@@ -45,6 +43,8 @@ class TemplateCheck:
             with suppress(Stale):
                 await self._kube.dry_run(sample_pod(desired, kind))
         except Refused as refused:
+            # The sample is an additional pod, whereas a restarted member reuses its share of the
+            # quota. The API server checks the quota last.
             if QUOTA_EXCEEDED not in str(refused):
                 return f"the API server rejects {kind} pods with spec.podTemplates: {refused}"
         return ""

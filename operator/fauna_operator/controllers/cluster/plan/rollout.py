@@ -17,11 +17,13 @@ import msgspec
 
 from fauna_operator.controllers.cluster.plan.scheduling import (
     evict_unschedulable_new_members,
+    is_new,
     unschedulable_reason,
 )
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
+from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import template_config_map, template_hash
 from fauna_operator.render.restrictions import RESTRICTIONS
 
@@ -74,7 +76,11 @@ def detect_failed_rollout(view: View) -> Outcome:
 
 def _template_error(view: View) -> str:
     """Return the evidence that the desired template is faulty, or "" if there is none."""
-    if rejection := view.observed.rejections.get(view.desired_hash):
+    rejections = view.observed.rejections
+    rejection = rejections.get(view.desired_hash, "")
+    # An additional member may exceed a quota with any template, and the rollout may make room.
+    restarted = [view.desired.member(each) for each in view.member_ids if not is_new(view, each)]
+    if rejection and (QUOTA_EXCEEDED not in rejection or rejections.keys() & restarted):
         return f"the API server rejected a pod with template {view.desired_hash}: {rejection}"
     pods = view.observed.inventory.pods
     blamed = next((pod.name for pod in pods if _blames_template(view, pod)), "")

@@ -13,6 +13,7 @@ unsatisfiable, and continuing the rollout would take down another voter.
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import Pod
 from fauna_operator.model.actions import Delete
+from fauna_operator.model.problems import QUOTA_EXCEEDED
 
 RESCHEDULE_S_MAX = 120.0  # time allowed for a pod to terminate and be scheduled again
 
@@ -29,12 +30,15 @@ def is_new(view: View, member_id: int) -> bool:
 
 
 def unschedulable_reason(view: View, member_id: int) -> str:
-    """Return why a new member has no node, or "" if it has one or is not new."""
+    """Return why a new member has no node or exceeds a quota, or "" if neither or it is not new."""
     pod = view.observed.pod(member_id)
     if not is_new(view, member_id):
         return ""
     if pod is not None:
         return pod.unschedulable
+    for name in (view.desired.member(member_id), view.desired.pvc_name(member_id)):
+        if QUOTA_EXCEEDED in (why := view.observed.rejections.get(name, "")):
+            return why
     waiting = members_awaiting_node(view)
     return f"members {waiting} must be scheduled first" if waiting else ""
 

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import itertools
+from fractions import Fraction
 from typing import Any
 
 import pytest
@@ -10,6 +11,8 @@ import pytest
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
+from fauna_operator.model.containers import container_spec
+from fauna_operator.model.desired import quantity
 from fauna_operator.render import names
 from support.k8s.fake_cluster import (
     NAME,
@@ -26,14 +29,19 @@ CRASHING: Object = {"waiting": {"reason": "CrashLoopBackOff"}}
 NEVER_READY: Object = {"running": {}}
 
 
+def cpu_request(pod: Object) -> Fraction:
+    return quantity(container_spec(pod)["resources"]["requests"].get("cpu", "0"))
+
+
 class Platform(ClusterEnvironment):
-    """A fake cluster with faulty sidecars, a quota and a webhook that changes Services.
+    """A fake cluster with faulty sidecars, quotas, a policy and a webhook that changes Services.
 
     Its base class fails the test if the deletion of a pod costs the cluster its quorum.
     """
 
     sidecars: dict[int, Object]  # the sidecar's state by member ID, unless the pod opts out
     quota_refusals = 0  # the number of pods that the quota is still going to reject
+    cpu_max = 100  # the quota on the CPU requests of all pods
     service_type = ""  # the type that the webhook gives to the client Service
 
     def run_kubelets(self) -> None:
@@ -51,7 +59,14 @@ class Platform(ClusterEnvironment):
         if manifest["kind"] == "Pod" and self.quota_refusals:
             self.quota_refusals -= 1
             raise Refused("exceeded quota: q, requested: pods=1, used: pods=3", code="403")
+        pods = [manifest, *(self.objects["Pod", name] for name in self.pods())]
+        if manifest["kind"] == "Pod" and sum(map(cpu_request, pods)) > self.cpu_max:
+            raise Refused("exceeded quota: q, requested: requests.cpu", code="403")
         return await super().create(manifest)
+
+    async def dry_run(self, manifest: Object) -> None:
+        if not manifest["metadata"].get("ownerReferences"):
+            raise Refused("pods without an owner are not allowed", code="403")
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         if self.service_type and (manifest["kind"], manifest["metadata"]["name"]) == (
@@ -130,6 +145,18 @@ def test_quota_that_keeps_rejecting_the_new_template_stops_a_rollout(env: Platfo
 
     assert "RolloutStuck" == conditions(env)["Ready"][1]
     assert "exceeded quota" in env.ready_message()
+
+
+def test_smaller_requests_are_rolled_out_while_a_new_member_exceeds_the_quota(
+    env: Platform,
+) -> None:
+    env.cpu_max = 2
+    env.settle(replicas=5)
+    assert "CreateRefused" == conditions(env)["Ready"][1]
+
+    env.settle(resources={"requests": {"cpu": "400m"}}, step_s=2)
+
+    assert (5, READY) == (len(env.voters), conditions(env)["Ready"])
 
 
 def test_service_that_a_webhook_changes_is_reported_and_stops_no_repair(env: Platform) -> None:
