@@ -145,9 +145,15 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
     return None
 
 
+def members_with_volumes(observed: Observed) -> list[Mapping[str, str]]:
+    """Return the stored `status.members`, except a learner that was still waiting for its PVC."""
+    entries = observed.status.get("members") or ()
+    return [e for e in entries if (e.get("role"), e.get("state")) != ("Learner", "NoVolume")]
+
+
 def _degraded_in_hibernation(observed: Observed) -> ConditionState:
     kept = {pvc.name for pvc in observed.inventory.pvcs if pvc.phase != "Lost"}
-    claims = [entry.get("claimName", "") for entry in observed.status.get("members") or ()]
+    claims = [entry.get("claimName", "") for entry in members_with_volumes(observed)]
     if lost := [name for name in claims if name not in kept]:
         return "True", "VolumeLost", f"the volumes of PVCs {', '.join(lost)} no longer exist"
     return "False", "Hibernated", ""

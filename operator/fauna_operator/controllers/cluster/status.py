@@ -11,7 +11,12 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.ca_rotation import tls_status
-from fauna_operator.controllers.cluster.conditions import condition_states, is_reachable, phase
+from fauna_operator.controllers.cluster.conditions import (
+    condition_states,
+    is_reachable,
+    members_with_volumes,
+    phase,
+)
 from fauna_operator.controllers.cluster.operation import current_operation
 from fauna_operator.controllers.cluster.root_secret_status import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
@@ -164,7 +169,9 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
     learners = {peer.id for peer in config.learners} if config else set()
     member_ids = {pod.member_id for pod in observed.inventory.pods} | voters | learners
     if config is None:  # a member stays listed during an outage, even without a pod and a PVC
-        member_ids |= {int(entry["memberID"]) for entry in observed.status.get("members") or ()}
+        listed = observed.status.get("members") or ()
+        listed = members_with_volumes(observed) if desired.spec.hibernated else listed
+        member_ids |= {int(entry["memberID"]) for entry in listed}
     if config is None and desired.spec.hibernated:  # also if the status has been lost
         member_ids |= {pvc.member_id for pvc in in_use(desired, observed)}
     entries, replacements = [], pending_replacements(desired, observed)

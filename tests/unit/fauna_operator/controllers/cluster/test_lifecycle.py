@@ -120,6 +120,22 @@ def test_hibernated_cluster_keeps_its_volumes_across_recreation_and_resumes(repl
     assert {"Hibernated", "Resumed"} == reasons & {"Hibernated", "Resumed", "QuorumLost"}
 
 
+def test_hibernation_at_any_step_of_a_replacement_reports_no_loss_and_resumes() -> None:
+    replacing = ready_cluster(1, replaceMembers=[1])
+    while 1 in members(replacing):
+        asyncio.run(ClusterReconciler(replacing, replacing, (NAMESPACE, NAME)).reconcile())
+        replacing.run_kubelets()
+        env = replacing.copy()
+
+        edit(env, hibernated=True)
+        run(env)
+        assert ("False", "Hibernated") == conditions(env)["Degraded"]
+
+        edit(env, hibernated=False)
+        run(env)
+        assert ([2], READY) == (members(env), conditions(env)["Ready"])
+
+
 def test_hibernation_waits_until_a_member_with_a_terminating_pvc_is_replaced() -> None:
     """Stopping the only member would delete the only copy of the data."""
     env = ready_cluster(1, hibernated=True)
