@@ -820,7 +820,8 @@ spec:
                       description: >-
                         Existing volumes that must not be adopted, as cluster IDs or PVC UIDs. They
                         are quarantined, not deleted. The new cluster gets another ID, so its own
-                        volumes never match.
+                        volumes never match. A PersistentVolume without a PVC is listed by its own
+                        UID.
                       type: array
                       maxItems: 64
                       items:

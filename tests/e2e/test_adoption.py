@@ -23,22 +23,31 @@ PAGE = (REPOSITORY / "docs/how-to/existing-volumes.md").read_text()
 APPLY_AGAIN = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)[0].splitlines()
 
 
-def as_restored(item: Json) -> Json:
+def as_restored(item: Json, keep: tuple[str, ...] = ("name", "labels", "annotations")) -> Json:
     """Return an object as a namespace restore creates it: with a new UID and no status."""
-    metadata = {k: v for k, v in item["metadata"].items() if k in ("name", "labels", "annotations")}
+    metadata = {k: v for k, v in item["metadata"].items() if k in keep}
     return {**{key: item[key] for key in ("apiVersion", "kind", "spec")}, "metadata": metadata}
 
 
-def recreate_pvc(database: Database, name: str) -> None:
-    """Bind the volume to a new PVC, which the operator cannot tell from a copy."""
+def recreate_on_retained_volume(database: Database, name: str, manifest: Json) -> None:
+    """Delete a PVC but not its volume, create the cluster, and bind the volume to a new PVC."""
     api, claims = database.cluster.api, f"/api/v1/namespaces/{database.namespace}"
     claims += "/persistentvolumeclaims"
     claim = api.get(f"{claims}/{name}")
     volume = f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}"
     api.merge(volume, {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
     database.cluster.kubectl("delete", "-n", database.namespace, "pvc", name)
-    uid = api.create(claims, as_restored(claim))["metadata"]["uid"]
-    api.merge(volume, {"spec": {"claimRef": {"uid": uid, "resourceVersion": None}}})
+    database.create(manifest)
+    wait_for(
+        "the cluster to report the volume",
+        lambda: "UnclaimedVolumes" in str(api.get(database.path).get("status")),
+        seconds_max=TIMEOUT_S,
+    )
+    api.merge(database.path, {"spec": {"paused": True}})
+    api.merge(volume, {"spec": {"claimRef": {"uid": None}}})
+    api.create(claims, as_restored(claim, keep=("name",)))
+    api.merge(database.path, {"spec": {"paused": None}})
+    database.await_ready()
     api.merge(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
 
 
@@ -88,10 +97,8 @@ def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path)
         # A namespace restore gives every object a new UID.
         saved_backup = kubernetes.api.get(env.path("faunabackups", backup))
         kubernetes.kubectl("delete", "-n", namespace, "faunacluster,faunabackup", "--all")
-        recreate_pvc(database, "data-orders-2")
         kubernetes.api.create(env.path("faunabackups"), as_restored(saved_backup))
-        database.create(manifest)
-        database.await_ready()
+        recreate_on_retained_volume(database, "data-orders-2", manifest)
         status = database.status()
         assert (3, 2) == (query("T.all().count()"), status["incarnation"])
         restored = env.await_phase(backup, "Completed", "Failed")

@@ -82,6 +82,10 @@ class Pvc(msgspec.Struct, frozen=True):
     # Hostnames that its volume is pinned to; None if not pinned, or unknown.
     nodes: tuple[str, ...] | None = None
 
+    def is_own(self, cluster_uid: str) -> bool:
+        """Return whether this very PVC, and not its original, belongs to that FaunaCluster."""
+        return self.cluster_uid == cluster_uid and not self.copied
+
 
 class ConfigurationId(msgspec.Struct, frozen=True):
     """The ID of a committed configuration, used as the precondition of a membership change."""
@@ -209,6 +213,15 @@ class TemplateHistory(msgspec.Struct, frozen=True):
     feature_level: int = 1
 
 
+class UnclaimedVolume(msgspec.Struct, frozen=True):
+    """A PersistentVolume that is reserved for a member's PVC, which does not exist."""
+
+    name: str
+    uid: str
+    member_id: int
+    was_used: bool  # False for a static volume that an administrator has reserved in advance
+
+
 class BaseBackup(msgspec.Struct, frozen=True):
     """The FaunaBackup that the operator takes after a restore."""
 
@@ -262,10 +275,10 @@ class Observed(msgspec.Struct, frozen=True):
     restore_requests: tuple[RestoreRequest, ...] = ()  # the accepted FaunaRestores of this cluster
     jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster
     base_backup: BaseBackup | None = None  # read only until the cluster accepts writes
-    # The next two are read only if automatic restores are enabled and no member reports data.
+    # Read only if automatic restores are enabled and no member reports data.
     auto_restore: RestoreRequest | None = None
-    # The member ID of each PersistentVolume that has outlived its PVC; None if unknown.
-    unclaimed_volumes: Mapping[str, int] | None = None
+    # Read in the same case, and while the status has no identity; None if unknown.
+    unclaimed_volumes: tuple[UnclaimedVolume, ...] | None = None
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod

@@ -111,8 +111,12 @@ def is_automatic(resource: Manifest) -> bool:
 
 
 def _incarnation_name(desired: Desired, identity: ClusterIdentity) -> str:
-    """Return a unique name that leaves room for a suffix in a FaunaRestore's 40 characters."""
-    return f"{desired.name[:20].rstrip('-')}-{identity.cluster_id[:8]}-{identity.incarnation}"
+    """Return a unique name that leaves room for a suffix in a FaunaRestore's 40 characters.
+
+    Two copies of the same volumes share the cluster ID and the incarnation, but not the subfolder.
+    """
+    unique = identity.backup_subpath[-8:] or identity.cluster_id[:8]
+    return f"{desired.name[:20].rstrip('-')}-{unique}-{identity.incarnation}"
 
 
 def _source_flags(desired: Desired, source: ExternalBackup) -> list[str]:

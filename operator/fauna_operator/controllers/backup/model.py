@@ -249,6 +249,8 @@ class Observation(msgspec.Struct, frozen=True):
     cluster: SourceCluster | None = None  # None if it is missing or being deleted
     job: JobState | None = None  # the Job that takes the backup
     delete_job: JobState | None = None  # the Job that deletes the data
+    # Jobs of an earlier FaunaBackup of this name that the garbage collector will never delete.
+    orphaned_jobs: tuple[JobState, ...] = ()
     active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted
     running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
     restores: tuple[str, ...] = ()  # unfinished FaunaRestores that read this backup

@@ -1,7 +1,7 @@
 """API reads for a FaunaBackup: its cluster, its Jobs and their pods, other backups and restores.
 
 Jobs are matched by owner UID. A Job with the same name that belongs to something else, such as an
-earlier FaunaBackup of this name, is ignored.
+earlier FaunaBackup of this name, is ignored. If it has lost its owner, it is reported as orphaned.
 """
 
 import asyncio
@@ -61,11 +61,23 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
         cluster=source,
         job=await _diagnosed(kube, backup_job.result(), pods.result(), backup.uid),
         delete_job=await _diagnosed(kube, deletion.result(), pods.result(), backup.uid),
+        orphaned_jobs=_orphaned_jobs(backup, backup_job.result(), deletion.result()),
         active_pods=_count_active_pods(pods.result()),
         running_backups=running_backups.result(),
         restores=restores.result(),
         missing=missing,
         namespace_terminating=terminating.result(),
+    )
+
+
+def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[JobState, ...]:
+    managed = (
+        job["metadata"] for job in jobs if job and is_managed(job, names.BACKUP, backup.name)
+    )
+    return tuple(
+        JobState(metadata["name"], metadata["uid"], metadata["resourceVersion"])
+        for metadata in managed
+        if not metadata.get("ownerReferences") and "deletionTimestamp" not in metadata
     )
 
 

@@ -113,6 +113,12 @@ def stop_when_namespace_terminates(view: View) -> RuleResult:
     return _wait("NamespaceTerminating", "the namespace is being deleted")
 
 
+def delete_orphaned_jobs(view: View) -> RuleResult:
+    """Delete the Jobs that an orphaning deletion or a namespace restore left under our names."""
+    why = "it belongs to an earlier FaunaBackup of this name"
+    return tuple(_delete(job, why) for job in view.observed.orphaned_jobs)
+
+
 def stop_job_when_deleted(view: View) -> RuleResult:
     """Stop the Job of a deleted backup, and wait for its pods before any data is deleted."""
     if view.backup.deleted is None:
@@ -328,6 +334,7 @@ class Rule(msgspec.Struct, frozen=True):
 
 RULES = (
     Rule("stop_when_namespace_terminates", stop_when_namespace_terminates),
+    Rule("delete_orphaned_jobs", delete_orphaned_jobs),
     Rule("stop_job_when_deleted", stop_job_when_deleted),
     Rule("remove_finalizer", remove_finalizer),
     Rule("delete_data", delete_data),

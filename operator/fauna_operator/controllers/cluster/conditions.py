@@ -24,6 +24,7 @@ PROGRESS_REASONS = {
     "Adopting": "Bootstrapping",
     "Bootstrapping": "Bootstrapping",
     "InconsistentVolumes": "Stalled",
+    "UnclaimedVolumes": "Stalled",
     "CatchingUp": "Scaling",
     "ChangePending": "Scaling",
     "Draining": "Scaling",
@@ -64,6 +65,7 @@ INTERVENTION_REASONS = PERSISTENT_REASONS | {
     "RestoreFailed",
     "RolloutStuck",
     "RootSecretInvalid",
+    "UnclaimedVolumes",
     "VolumeLost",
 }
 DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")

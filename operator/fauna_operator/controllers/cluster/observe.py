@@ -36,7 +36,7 @@ from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import names, parse_template_history
-from fauna_operator.render.ownership import belongs_to_cluster, if_own
+from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_owned_by
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
 
@@ -51,7 +51,8 @@ async def observe(
     inventory, ca_secret, config_map = await _read_inventory(kube, desired)
     status = resource.get("status") or {}
     status_identity = parse.status_identity(status)
-    if status_identity is None:
+    has_volume = any(pvc.is_own(desired.uid) and not pvc.quarantined for pvc in inventory.pvcs)
+    if status_identity is None or not has_volume:
         inventory = await _with_unlabelled_pvcs(kube, desired, inventory)
     stored_identity = parse.config_map_identity(config_map)
     # Any copy can supply the cluster ID for the operator's client certificate; members verify it.
@@ -176,10 +177,13 @@ async def _read_inspection_jobs(
 async def _with_unlabelled_pvcs(
     kube: Kubernetes, desired: Desired, inventory: Inventory
 ) -> Inventory:
-    """Add the PVCs that only have a member's name, such as those made from volume snapshots."""
+    """Add the PVCs that only have a member's name, such as those made from volume snapshots.
+
+    Any labels that they have describe the original, which may be a cluster with another name.
+    """
     known, pattern = {pvc.name for pvc in inventory.pvcs}, rf"data-{desired.name}-[1-9][0-9]*"
     unlabelled = tuple(
-        parse.pvc(item, None)
+        msgspec.structs.replace(parse.pvc(item, None), labelled=False)
         for item in await kube.find("PersistentVolumeClaim", desired.namespace)
         if re.fullmatch(pattern, item["metadata"]["name"]) and item["metadata"]["name"] not in known
     )
@@ -235,6 +239,8 @@ async def _read_inventory(
         return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
 
     secrets = {item["metadata"]["name"]: secret_data(item) for item in own("Secret")}
+    # A certificate that was restored or orphaned is issued again, if necessary by a new CA.
+    issued = {i["metadata"]["name"] for i in found["Secret"] if is_owned_by(i, desired.uid)}
     versions = {i["metadata"]["name"]: i["metadata"]["resourceVersion"] for i in own("Secret")}
     ca_secret = secrets.get(f"{desired.name}-ca", {})
     objects = {
@@ -261,7 +267,7 @@ async def _read_inventory(
             if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
         ),
         objects=objects,
-        certificates=parse.certificates(desired, secrets),
+        certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
         backup_certificate=pki.stored_certificate(secrets.get(f"{desired.name}-backup-tls", {})),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),

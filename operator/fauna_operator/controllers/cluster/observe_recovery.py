@@ -1,4 +1,4 @@
-"""API reads for the base backup and the automatic restore. A serving cluster needs none of them."""
+"""API reads for new and recovering clusters. A serving cluster needs none of them."""
 
 import re
 
@@ -8,15 +8,20 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, Observed, RestoreRequest
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.observed import BaseBackup
+from fauna_operator.model.observed import BaseBackup, UnclaimedVolume
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
 from fauna_operator.render.restores import auto_restore_name, base_backup_name
 
+PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
+
 
 async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Observed) -> Observed:
-    """Return `observed` with the objects that `plan.base_backup` and `plan.total_loss` need."""
+    """Return `observed` with the base backup, the automatic restore and unclaimed volumes."""
     identity, leader, settings = observed.status_identity, observed.leader, desired.spec.backup
-    if identity is None or settings.storage is None:
+    if identity is None:
+        unclaimed = await _read_unclaimed_volumes(kube, desired, observed)
+        return msgspec.structs.replace(observed, unclaimed_volumes=unclaimed)
+    if settings.storage is None:
         return observed
     if leader is not None and not leader.open:
         item = await kube.get("FaunaBackup", desired.namespace, base_backup_name(desired, identity))
@@ -41,14 +46,14 @@ async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Ob
 
 async def _read_unclaimed_volumes(
     kube: Kubernetes, desired: Desired, observed: Observed
-) -> dict[str, int] | None:
+) -> tuple[UnclaimedVolume, ...] | None:
     """Return the members' PersistentVolumes that outlived their PVCs, or None without access."""
     try:
         items = await kube.find("PersistentVolume", "")
     except Refused:
         return None
     known_uids = {pvc.uid for pvc in observed.inventory.pvcs}
-    volumes = {}
+    volumes = []
     for item in items:
         spec, phase = item["spec"], (item.get("status") or {}).get("phase")
         claim = spec.get("claimRef") or {}
@@ -57,5 +62,10 @@ async def _read_unclaimed_volumes(
             continue
         discarded = phase == "Released" and spec.get("persistentVolumeReclaimPolicy") == "Delete"
         if claim.get("uid") not in known_uids and not discarded:
-            volumes[item["metadata"]["name"]] = int(member[1])
-    return volumes
+            metadata = item["metadata"]
+            # A restore tool removes the claim's UID, but keeps the provisioner's annotation.
+            was_used = bool(claim.get("uid")) or PROVISIONED_BY in metadata.get("annotations", {})
+            volumes.append(
+                UnclaimedVolume(metadata["name"], metadata["uid"], int(member[1]), was_used)
+            )
+    return tuple(volumes)

@@ -33,6 +33,8 @@ from fauna_operator.model.restores import (
     LATEST,
     PENDING,
     SAFETY_BACKUP,
+    SCALING_UP,
+    STARTING,
     TERMINAL_PHASES,
     VALIDATING,
     DataLoss,
@@ -80,9 +82,9 @@ def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
     phase = request.status.phase
     if phase in TERMINAL_PHASES:
         return Step()
-    if phase == PENDING and (repeated := _skip_if_applied(request, observed, now)) is not None:
-        return repeated
     rejection = _rejection(request, observed)
+    if (phase == PENDING or rejection) and (step := _skip_if_applied(request, observed, now)):
+        return step
     if rejection:
         return _update_status(request, now, phase=FAILED, message=rejection)
     if phase in CLUSTER_OWNED_PHASES:
@@ -96,7 +98,10 @@ def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
 
 
 def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float) -> Step | None:
-    """Complete a restore that was created again from its manifest. Returns None for a new one."""
+    """Complete a restore that took effect before it or its cluster was created again.
+
+    Returns None for any other restore.
+    """
     target = observed.target
     if target is None or request.spec.dry_run:
         return None
@@ -122,8 +127,10 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
         return _new_cluster_rejection(request, observed)
     target, confirm = observed.target, request.spec.confirm
     if target is None:
-        started = request.status.phase != PENDING
-        return f"FaunaCluster {request.cluster} was deleted" if started else ""
+        phase, deleted = request.status.phase, f"FaunaCluster {request.cluster} was deleted"
+        if phase in (STARTING, SCALING_UP):
+            deleted += " after the point of no return; its retained volumes hold the restored data"
+        return deleted if phase != PENDING else ""
     if request.spec.dry_run and not confirm.cluster_uid:
         return ""
     if confirm.cluster_uid != target.desired.uid:
@@ -143,6 +150,8 @@ def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> st
     source = request.status.source
     if target is None or request.spec.dry_run or _was_applied(request, target):
         return ""
+    if target.desired.annotations.get(names.RESTORE) == request.fingerprint:
+        return ""  # also if an earlier FaunaRestore from the same manifest created it
     created_by_request = source is not None and _parse_bootstrap(
         target.spec.get("bootstrap")
     ) == _parse_bootstrap(_bootstrap(request, source))
@@ -280,7 +289,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         error = template_error(_desired(request, observed).spec, "restore")
         return _wait(request, now, error) if error else Step(create=_trial_job(request, observed))
     if job.pvc_uid != request.uid:
-        why = f"Job {job.name} from an earlier restore with this name still exists"
+        why = f"Job {job.name} from an earlier restore with this name still exists; delete it"
         conflict = conflict_message("Job", job.name, request.cluster)
         return _wait(request, now, why if job.pvc_uid else conflict)
     if job.state == "Failed":

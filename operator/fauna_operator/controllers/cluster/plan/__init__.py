@@ -85,6 +85,7 @@ RULES = (
     Rule("refresh_certificates", certificates.refresh_certificates),
     Rule("rotate_ca", certificates.rotate_ca),
     Rule("report_invalid_templates", rollout.report_invalid_templates, polls=False),
+    Rule("await_first_secret", root_secret.await_first_secret, polls=False),
     Rule("recreate_unbound_pvcs", replacement.recreate_unbound_pvcs),
     Rule("ensure_pvcs", resources.ensure_pvcs),
     Rule(

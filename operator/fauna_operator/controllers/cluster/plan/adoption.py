@@ -12,6 +12,7 @@ A volume is one of three kinds:
 Invariants:
 - No identity is generated and no backup is restored while a retained volume or a copy is in use.
 - No member starts on a copy in the incarnation from which it was copied.
+- A bootstrapped cluster that has an own volume is never stopped because a copy appears.
 - A volume is never deleted here. It is quarantined indefinitely.
 """
 
@@ -67,22 +68,43 @@ def adopt_volumes(view: View) -> Outcome:
     """Take one step towards a state in which every volume in use is this cluster's own."""
     inventory = view.observed.inventory
     volumes = [pvc for pvc in inventory.pvcs if not pvc.quarantined and not pvc.deleting]
-    foreign = [pvc for pvc in volumes if pvc.cluster_uid != view.desired.uid]
-    copies = [pvc for pvc in volumes if pvc.copied]
+    own = [pvc for pvc in volumes if pvc.is_own(view.desired.uid)]
+    if len(own) == len(volumes):
+        return _adopt_pods(view)
     identity = view.observed.status_identity
     origin = identity.pending_restore if identity is not None else None
     chosen = next((pvc for pvc in volumes if origin is not None and pvc.uid == origin.uid), None)
-    if identity is not None and chosen is not None and (foreign or copies):
+    if identity is not None and chosen is not None and chosen not in own:
         return _take_over_copy(view, identity, chosen, volumes)
-    if not foreign and (not copies or len(copies) < len(volumes)):
-        return _adopt_pods(view)  # a copy among own volumes counts as a lost member
     if discarded := [pvc for pvc in volumes if _is_discarded(view, pvc)]:
         return _discard(view, discarded, "it is listed in spec.bootstrap.discardVolumes")
-    return _recover_from_copies(view, volumes) if copies else _adopt_retained(view, volumes)
+    if not any(pvc.copied for pvc in volumes):
+        return _adopt_retained(view, volumes)
+    stored = (identity, *(pvc.identity for pvc in own))
+    current = next((each for each in stored if each is not None and each.bootstrapped), None)
+    if own and current is not None:
+        return _continue_beside_copies(view, current, volumes)
+    return _recover_from_copies(view, volumes)
+
+
+def _continue_beside_copies(
+    view: View, identity: ClusterIdentity, volumes: Sequence[Pvc]
+) -> Outcome:
+    """Keep the own volumes in use. The member of a copy counts as lost, and is replaced."""
+    if strangers := [
+        f"{pvc.name} (UID {pvc.uid}) has cluster ID {pvc.identity.cluster_id}"
+        for pvc in volumes
+        if pvc.identity is not None and pvc.identity.cluster_id != identity.cluster_id
+    ]:
+        return _inconsistent(view, ", ".join(strangers))
+    originals = [pvc for pvc in volumes if not pvc.copied]
+    if all(pvc.is_own(view.desired.uid) for pvc in originals):
+        return _adopt_pods(view)
+    return _adopt_retained(view, originals)
 
 
 def _is_discarded(view: View, pvc: Pvc) -> bool:
-    if pvc.cluster_uid == view.desired.uid and not pvc.copied:
+    if pvc.is_own(view.desired.uid):
         return False
     cluster_id = _inspection(view, pvc).cluster_id or (pvc.identity and pvc.identity.cluster_id)
     return bool({pvc.uid, cluster_id} & set(view.desired.spec.bootstrap.discard_volumes))
@@ -137,8 +159,11 @@ def _adopt_pods(view: View) -> Outcome:
                 Delete("Pod", pod.name, pod.uid, pod.resource_version, why, force=pod.deleting)
             )
     owner = names.owner(view.desired, controller=True)
+    on_copies = {pvc.member_id for pvc in inventory.pvcs if pvc.copied}
     actions += [
-        Annotate("Pod", pod.name, pod.uid, pod.resource_version, owner=owner, why="adopted")
+        stop_pod(pod, "its volume may be an older copy")
+        if pod.member_id in on_copies
+        else Annotate("Pod", pod.name, pod.uid, pod.resource_version, owner=owner, why="adopted")
         for pod in inventory.pods
         if pod.orphaned and not pod.deleting
     ]
@@ -149,12 +174,12 @@ def _adopt_retained(view: View, volumes: Sequence[Pvc]) -> Outcome:
     """Claim the retained volumes. `ensure_identity` then rebuilds the identity from them."""
     retained = [pvc for pvc in volumes if pvc.cluster_uid != view.desired.uid]
     if unknown := [f"{pvc.name} (UID {pvc.uid})" for pvc in retained if pvc.identity is None]:
-        return _inconsistent(f"{', '.join(unknown)} carry no cluster identity")
+        return _inconsistent(view, f"{', '.join(unknown)} carry no cluster identity")
     stored = [("this FaunaCluster", view.observed.status_identity)]
     stored += [(f"PVC {pvc.name}", pvc.identity) for pvc in volumes]
     identity = merge((where, copy) for where, copy in stored if copy is not None)
     if isinstance(identity, IdentityMismatch):
-        return _inconsistent(identity.message)
+        return _inconsistent(view, identity.message)
     assert identity is not None, "every retained volume has an identity"
     if not identity.bootstrapped:  # writes are enabled only after every PVC has this flag
         return _discard(view, retained, "its cluster was deleted before it accepted any write")
@@ -184,10 +209,14 @@ def _ignored_restore(view: View) -> str:
     return "; spec.bootstrap.restore is ignored because the volumes already hold data"
 
 
-def _inconsistent(problem: str) -> Outcome:
-    return Outcome.stop(
-        "InconsistentVolumes", f"cannot adopt the existing volumes: {problem}. {WAY_FORWARD}"
-    )
+def _inconsistent(view: View, problem: str) -> Outcome:
+    message = f"cannot adopt the existing volumes: {problem}. {WAY_FORWARD}"
+    if (identity := view.observed.status_identity) is not None:
+        message += (
+            ". To give up the data of this FaunaCluster instead, delete it and create it again "
+            f"with {identity.cluster_id} in that field"
+        )
+    return Outcome.stop("InconsistentVolumes", message)
 
 
 def _recover_from_copies(view: View, volumes: Sequence[Pvc]) -> Outcome:
@@ -201,9 +230,9 @@ def _recover_from_copies(view: View, volumes: Sequence[Pvc]) -> Outcome:
     usable = {pvc: each for pvc, each in found.items() if each.state == "member"}
     if not usable:
         states = (f"{pvc.name} (UID {pvc.uid}) is {each.state}" for pvc, each in found.items())
-        return _inconsistent(f"none holds usable data: {', '.join(states)}")
+        return _inconsistent(view, f"none holds usable data: {', '.join(states)}")
     if conflict := _conflict(view, usable):
-        return _inconsistent(conflict)
+        return _inconsistent(view, conflict)
     if unlabelled := [pvc for pvc in volumes if not pvc.labelled]:
         return Outcome(
             tuple(
@@ -248,8 +277,9 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, why),))
         if job.state == "Failed":  # unknown is not empty: this volume may be the most complete
             return _inconsistent(
+                view,
                 f"Job {job.name} could not read {pvc.name} (UID {pvc.uid}): {job.message}; "
-                "delete the Job to try again"
+                "delete the Job to try again",
             )
     return NOTHING
 

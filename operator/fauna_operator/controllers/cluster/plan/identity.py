@@ -30,6 +30,8 @@ def ensure_identity(view: View) -> Outcome:
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop("IdentityMismatch", identity.message)
     if identity is None:
+        if unclaimed := _unclaimed_volumes(view):
+            return Outcome.stop("UnclaimedVolumes", unclaimed)
         # The IDs in `replaceMembers` are those of an earlier cluster with the same manifest.
         used = max((_highest_member_id(view), *view.desired.spec.replace_members))
         first = max(view.observed.config_map_next_member_id, used + 1)
@@ -39,6 +41,23 @@ def ensure_identity(view: View) -> Outcome:
         )
         return Outcome((PersistIdentity(generated),))
     return _persist(view, identity)
+
+
+def _unclaimed_volumes(view: View) -> str:
+    """Describe the PersistentVolumes that a new cluster must not ignore, or return ""."""
+    volumes = [
+        f"{volume.name} (UID {volume.uid}) of PVC {view.desired.pvc_name(volume.member_id)}"
+        for volume in view.observed.unclaimed_volumes or ()
+        if volume.was_used and volume.uid not in view.desired.spec.bootstrap.discard_volumes
+    ]
+    if not volumes:
+        return ""
+    return (
+        "PersistentVolumes of an earlier cluster of this name have no PVC but may hold its data. "
+        "To use that data, pause this FaunaCluster, bind them to PVCs with their former names, and "
+        "resume it. To start without it, list their UIDs in spec.bootstrap.discardVolumes: "
+        + ", ".join(volumes)
+    )
 
 
 def _persist(view: View, identity: ClusterIdentity) -> Outcome:
@@ -56,7 +75,7 @@ def _persist(view: View, identity: ClusterIdentity) -> Outcome:
     outdated = [
         pvc
         for pvc in observed.inventory.pvcs
-        if pvc.cluster_uid == view.desired.uid and not pvc.quarantined and not pvc.copied
+        if pvc.is_own(view.desired.uid) and not pvc.quarantined
         if (pvc.identity != identity or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
     ]
     return (
@@ -99,7 +118,7 @@ def _merged_identity(view: View) -> ClusterIdentity | IdentityMismatch | None:
         *(
             (f"PVC {pvc.name}", pvc.identity)
             for pvc in observed.inventory.pvcs
-            if pvc.cluster_uid == view.desired.uid and not pvc.copied
+            if pvc.is_own(view.desired.uid)
         ),
     ]
     identity = merge((source, identity) for source, identity in stored if identity is not None)

@@ -225,6 +225,8 @@ def ensure_pods(view: View) -> Outcome:
     """
     if "member" in view.template_errors and view.observed.inventory.templates.spec is None:
         return NOTHING  # there is no earlier template to fall back to
+    if view.observed.inventory.root_secret.stored is None:
+        return NOTHING  # the pods could not mount it; `ensure_objects` reports the cause
     actions, others_waiting = [], bool(members_awaiting_node(view))
     rejections = (
         view.observed.rejections
@@ -350,18 +352,8 @@ def retire_members(view: View) -> Outcome:
     for pvc in inventory.pvcs:
         if pvc.member_id in current or pvc.member_id in with_pod or pvc.deleting:
             continue
-        if pvc.cluster_uid != view.desired.uid and not pvc.delete_after:
-            continue
         if not pvc.quarantined:
-            quarantine_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
-            delete_after = int(view.now + quarantine_s)
-            annotations = {DELETE_AFTER: str(delete_after)}
-            labels: dict[str, str | None] = {QUARANTINED: "true"}
-            message = f"{pvc.name} is quarantined and will be deleted after {iso(delete_after)}"
-            action = _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
-            actions.append(
-                msgspec.structs.replace(action, notice=Notice("VolumeQuarantined", message))
-            )
+            actions.append(_quarantine(view, pvc))
         elif pvc.delete_after and view.now >= pvc.delete_after:
             actions.append(_delete_pvc(pvc))
     terminating = [
@@ -373,6 +365,20 @@ def retire_members(view: View) -> Outcome:
             f"waiting for the pods of removed members to terminate: {', '.join(terminating)}",
         )
     return Outcome(tuple(actions))
+
+
+def _quarantine(view: View, pvc: Pvc) -> Annotate:
+    """Quarantine a PVC. One from elsewhere never expires, because it may hold other writes."""
+    annotations: dict[str, str | None] = {DELETE_AFTER: None}
+    message = f"{pvc.name} is kept but not used, because the cluster already runs on other volumes"
+    if pvc.cluster_uid == view.desired.uid:
+        quarantine_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
+        delete_after = int(view.now + quarantine_s)
+        annotations = {DELETE_AFTER: str(delete_after)}
+        message = f"{pvc.name} is quarantined and will be deleted after {iso(delete_after)}"
+    labels = {QUARANTINED: "true"}
+    action = _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
+    return msgspec.structs.replace(action, notice=Notice("VolumeQuarantined", message))
 
 
 def _annotate(

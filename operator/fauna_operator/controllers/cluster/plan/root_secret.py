@@ -49,6 +49,14 @@ def ensure_source(view: View) -> Outcome:
     return Outcome(blocked=(problem,)) if problem else NOTHING
 
 
+def await_first_secret(view: View) -> Outcome:
+    """End planning while no member runs and none could start for lack of a root secret."""
+    inventory, problem = view.observed.inventory, source_problem(view.desired, view.observed)
+    if problem is None or inventory.root_secret.stored is not None or inventory.pods:
+        return NOTHING
+    return Outcome.stop(problem.reason, problem.message)
+
+
 def rotate_root_secret(view: View) -> Outcome:
     """Bring the stored set up to date, and then the members that respond."""
     state, responses = view.observed.inventory.root_secret, view.observed.responses

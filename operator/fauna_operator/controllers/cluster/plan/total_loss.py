@@ -115,11 +115,8 @@ def _remaining_copy(view: View) -> str:
             "the operator cannot list PersistentVolumes to rule out a retained one; enable the"
             " chart value rbac.nodes, or restore manually"
         )
-    retained = [
-        name
-        for name, member_id in observed.unclaimed_volumes.items()
-        if member_id >= _first_member_id(view)
-    ]
+    first_member_id = _first_member_id(view)
+    retained = [v.name for v in observed.unclaimed_volumes if v.member_id >= first_member_id]
     return f"the retained PersistentVolume {', '.join(retained)} {advice}" if retained else ""
 
 

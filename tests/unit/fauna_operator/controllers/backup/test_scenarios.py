@@ -500,3 +500,15 @@ def test_backup_with_a_restored_status_never_touches_the_data_of_the_original(
 
     assert ("FaunaBackup", "one") not in env.objects
     assert not [line for line in env.log if line.startswith("create Job")]
+
+
+def test_job_that_an_earlier_backup_of_this_name_left_without_an_owner_is_replaced() -> None:
+    """An orphaning deletion and a namespace restore both leave such a Job."""
+    env = with_backup(new_environment())
+    run(env)
+    del env.objects["Job", "one-backup"]["metadata"]["ownerReferences"]
+
+    recreate(env, annotations=False)
+    run(env)
+
+    assert "Completed" == env.status("one")["phase"]

@@ -312,3 +312,214 @@ def test_restore_to_new_cluster_never_replaces_retained_data(name: str, phase: s
 
     assert ({name: phase}, cluster_id) == (env.restores(), status(env)["clusterID"])
     assert [1] == voters(env)
+
+
+def stray_copy(env: RestoreEnvironment, saved: Object, **annotations: str) -> None:
+    """Create a PVC from `saved`, as a restore does that was taken of an earlier FaunaCluster."""
+    stray = copy.deepcopy(saved)
+    stray["metadata"]["annotations"] |= {names.CLUSTER_UID: "earlier", **annotations}
+    uid = env.put(stray)["metadata"]["uid"]
+    env.disks[uid] = copy.copy(env.disks[saved["metadata"]["uid"]])
+
+
+def pod_uids(env: RestoreEnvironment, *member_ids: int) -> list[str]:
+    return [env.objects["Pod", f"{NAME}-{each}"]["metadata"]["uid"] for each in member_ids]
+
+
+@pytest.mark.parametrize("replaced", [False, True])
+def test_copy_from_an_earlier_resource_never_stops_a_running_cluster(replaced: bool) -> None:
+    env = ready_cluster()
+    saved, saved_pod = env.objects[PVC, f"data-{NAME}-3"], env.objects["Pod", f"{NAME}-3"]
+    pods = pod_uids(env, 1, 2)
+    env.destroy_volume(3)
+    if replaced:
+        run(env)
+
+    stray_copy(env, saved)
+    env.put({**saved_pod, "metadata": {**saved_pod["metadata"], "ownerReferences": []}})
+    last = disk(env, 3).last
+    run(env)
+
+    assert (READY, 1) == (conditions(env)["Ready"], status(env)["incarnation"])
+    assert ([1, 2, 4], pods, last) == (voters(env), pod_uids(env, 1, 2), disk(env, 3).last)
+    assert [{"name": f"data-{NAME}-3"}] == status(env)["quarantinedVolumes"], "it must not expire"
+
+
+def test_copy_that_arrives_after_an_empty_cluster_has_started_can_still_be_used() -> None:
+    env = ready_cluster(replicas=1)
+    saved, cluster_id = env.objects.pop((PVC, f"data-{NAME}-1")), delete_cluster(env)
+    groups, env.groups = env.groups, {}
+    env.put(resource(replicas=1))
+    run(env)
+    pods, empty = pod_uids(env, 2), status(env)["clusterID"]
+
+    stray_copy(env, saved)
+    run(env)
+    assert (("False", "InconsistentVolumes"), pods) == (conditions(env)["Ready"], pod_uids(env, 2))
+    assert f"create it again with {empty}" in ready_message(env)
+
+    delete_cluster(env)
+    env.groups = groups
+    env.put(resource(replicas=1, bootstrap={"discardVolumes": [empty]}))
+    run(env)
+    assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
+
+
+def test_copies_that_have_the_labels_of_a_cluster_with_another_name_are_adopted() -> None:
+    env = copies("PVCs")
+    for member_id in (1, 2, 3):
+        env.objects[PVC, f"data-{NAME}-{member_id}"]["metadata"]["labels"][names.CLUSTER] = "prod"
+
+    run(env)
+
+    assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
+
+
+def test_unlabelled_copies_replace_all_volumes_of_an_existing_cluster() -> None:
+    env = copies("under a living cluster")
+    for member_id in (1, 2, 3):
+        env.objects[PVC, f"data-{NAME}-{member_id}"]["metadata"] |= {
+            "labels": {},
+            "annotations": {},
+        }
+
+    run(env)
+
+    assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
+
+
+def test_namespace_restore_without_the_ca_generates_a_new_one() -> None:
+    env = ready_cluster(replicas=1)
+    restore_namespace(env)
+    del env.objects["Secret", f"{NAME}-ca"]
+    for item in env.objects.values():
+        item["metadata"].pop("ownerReferences", None)
+
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+
+
+def test_no_member_is_created_until_the_root_secret_is_restored() -> None:
+    """Its pod would report that it cannot mount the operator's internal copy of the Secret."""
+    env = ready_cluster(replicas=1)
+    delete_cluster(env)
+    env.put(resource(replicas=1, auth={"rootSecret": {"name": "mine"}}))
+    run(env)
+    assert (("False", "RootSecretMissing"), []) == (conditions(env)["Ready"], env.pods())
+
+    env.put({**env.objects["Secret", f"{NAME}-root"], "metadata": {"name": "mine"}})
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+
+
+def test_second_copy_from_the_same_snapshots_takes_its_own_base_backup() -> None:
+    env = copies("bare snapshots")
+    second = env.copy()
+    run(env)
+    second.objects |= {key: item for key, item in env.objects.items() if key[0] == "FaunaBackup"}
+
+    run(second)
+
+    assert 2 == sum(kind == "FaunaBackup" for kind, _ in second.objects)
+
+
+def persistent_volume(env: RestoreEnvironment, **claim: str) -> str:
+    """Create a PersistentVolume that is reserved for the PVC of member 1, and return its UID."""
+    reference = {"namespace": NAMESPACE, "name": f"data-{NAME}-1", **claim}
+    spec = {"claimRef": reference, "persistentVolumeReclaimPolicy": "Retain"}
+    stored = env.put({"kind": "PersistentVolume", "metadata": {"name": "pv-1"}, "spec": spec})
+    return str(stored["metadata"]["uid"])
+
+
+@pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
+@pytest.mark.parametrize("decision", ["bind", "discard"])
+def test_cluster_waits_for_the_volumes_that_outlived_its_namespace(
+    decision: str, bootstrap: Object
+) -> None:
+    env = ready_cluster(replicas=1)
+    saved, cluster_id = env.objects[PVC, f"data-{NAME}-1"], status(env)["clusterID"]
+    env.objects = {key: item for key, item in env.objects.items() if key[0] == "Node"}
+    uid = persistent_volume(env, uid=saved["metadata"]["uid"])
+    env.put(resource(replicas=1, bootstrap=bootstrap))
+    run(env)
+    assert ("True", "UnclaimedVolumes") == conditions(env)["Stalled"]
+    assert all(each in ready_message(env) for each in ("pv-1", uid, f"data-{NAME}-1"))
+    assert not [kind for kind, _ in env.objects if kind in (PVC, "Job")]
+
+    if decision == "bind":
+        stray_copy(env, saved)
+    else:
+        env.groups.clear()
+        env.objects[names.KIND, NAME]["spec"]["bootstrap"] = {**bootstrap, "discardVolumes": [uid]}
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+    assert (decision == "bind") == (cluster_id == status(env)["clusterID"])
+
+
+def test_static_volume_that_was_never_bound_does_not_delay_a_new_cluster() -> None:
+    env = new_environment(replicas=1)
+    persistent_volume(env)
+
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+
+
+def tick_until(env: RestoreEnvironment, name: str, phase: str) -> None:
+    operator = Operator(env)
+    for _ in range(100):
+        if env.restores()[name] == phase:
+            return
+        asyncio.run(operator.tick())
+    raise AssertionError(f"FaunaRestore {name} never reached {phase}")
+
+
+def test_restore_that_is_created_again_continues_with_the_cluster_that_it_created() -> None:
+    env = new_environment()
+    del env.objects[names.KIND, NAME]
+    request_new_cluster(env, "first")
+    tick_until(env, "first", "Creating")
+    asyncio.run(Operator(env).tick())
+
+    recreate(env, (RESTORE, "first"))
+    run(env)
+
+    assert {"first": "Completed"} == env.restores()
+
+
+@pytest.mark.parametrize(
+    ("phase", "outcome", "incarnation"),
+    [
+        ("Fencing", "Failed", 1),
+        ("Restoring", "Failed", 1),
+        ("Starting", "Completed", 2),
+        ("ScalingUp", "Completed", 2),
+    ],
+)
+def test_restore_reports_its_true_outcome_if_the_cluster_is_replaced_meanwhile(
+    phase: str, outcome: str, incarnation: int
+) -> None:
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    tick_until(env, "back", phase)
+
+    delete_cluster(env)
+    env.put(resource())
+    run(env)
+
+    assert (READY, incarnation) == (conditions(env)["Ready"], status(env)["incarnation"])
+    assert {"back": outcome} == env.restores()
+
+
+def test_restore_whose_cluster_is_deleted_after_the_point_of_no_return_says_so() -> None:
+    env = ready_cluster(replicas=1)
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    tick_until(env, "back", "Starting")
+
+    delete_cluster(env)
+    run(env)
+
+    assert "volumes hold the restored data" in restore_status(env, "back")["message"]

@@ -162,7 +162,10 @@ VALIDATION_JOB = Job(
             Observation(
                 target(), validation_job=msgspec.structs.replace(VALIDATION_JOB, pvc_uid="r0")
             ),
-            "Validating: Job back-validate from an earlier restore with this name still exists",
+            (
+                "Validating: Job back-validate from an earlier restore with this name still "
+                "exists; delete it"
+            ),
         ),
         (request({"survivingMember": {"auto": True}}, IN_PLACE), Observation(target()), ACCEPTED),
         (
