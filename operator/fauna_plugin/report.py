@@ -37,6 +37,8 @@ OWN_CONTAINERS = ("faunadb", "operator")
 FREE_FORM_KEYS = ("command", "httpHeaders", "options", "volumeAttributes")
 PUBLIC_ANNOTATIONS = ("fauna.dev/", "pv.kubernetes.io/", "volume.kubernetes.io/")
 URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s\"]+(?=@)|(?<=[?&])[\w-]+=[^\s\"\\&]+")
+# The operator's messages quote the last line that a failed container wrote.
+SIDECAR_OUTPUT = re.compile(r"(in container (?!faunadb )\S+ \(exit code \d+, \w*: ).*")
 SECRET_CHARS_MIN = 8  # shorter values, such as "true", would match unrelated text
 
 
@@ -45,6 +47,7 @@ class Redactor:
 
     def __init__(self) -> None:
         self._removed: set[str] = set()
+        self._names: set[str] = set()  # of objects and namespaces, which annotations often repeat
 
     def redact(self, value: Any) -> Any:
         """Return a copy of an object without the fields that may hold credentials."""
@@ -54,14 +57,33 @@ class Redactor:
             return value
         return {key: self._field(value, key) for key in value if key != "managedFields"}
 
-    def scrub(self, text: str) -> str:
-        """Remove the credentials in URLs and every value that `redact` has removed so far."""
-        for value in sorted(self._removed, key=len, reverse=True):
-            text = text.replace(value, REDACTED).replace(json.dumps(value)[1:-1], REDACTED)
-        return URL_CREDENTIALS.sub(REDACTED, text)
+    def scrubber(self) -> Callable[[Any], Any]:
+        """Return a function that cleans a text, or all the strings in an object.
+
+        It removes the credentials in URLs, the output of sidecars, and every value that `redact`
+        has removed so far.
+        """
+        hidden = [each for each in self._removed if not any(each in name for name in self._names)]
+        forms = {form for each in hidden for form in (each, json.dumps(each)[1:-1])}
+        longest_first = sorted(forms, key=len, reverse=True)
+
+        def scrub(value: Any) -> Any:
+            if isinstance(value, list):
+                return [scrub(each) for each in value]
+            if isinstance(value, dict):
+                return {key: scrub(each) for key, each in value.items()}
+            if not isinstance(value, str):
+                return value
+            for form in longest_first:
+                value = value.replace(form, REDACTED)
+            return SIDECAR_OUTPUT.sub(rf"\1{REDACTED}", URL_CREDENTIALS.sub(REDACTED, value))
+
+        return scrub
 
     def _field(self, parent: Object, key: str) -> Any:
         value = parent[key]
+        if key == "metadata" and isinstance(value, dict):
+            self._names |= {value.get("name", ""), value.get("namespace", "")}
         if key == "annotations" and isinstance(value, dict):
             return {
                 name: text if name.startswith(PUBLIC_ANNOTATIONS) else self._remove(text)
@@ -95,7 +117,7 @@ class Bundle:
 
     def __init__(self, log_lines: int) -> None:
         self.errors: list[str] = []
-        self._files: dict[str, str] = {}
+        self._files: dict[str, str | list[Object]] = {}
         self._redactor = Redactor()
         self._log_lines = log_lines
 
@@ -108,13 +130,12 @@ class Bundle:
 
     def add_objects(self, path: str, read: Callable[[], list[Object]]) -> list[Object]:
         """Add the objects that `read` returns as redacted JSON, and return them."""
-        objects: list[Object] = []
-
-        def encode() -> str:
-            objects.extend(read())
-            return json.dumps(self._redactor.redact(objects), indent=2) + "\n"
-
-        self.add_text(path, encode)
+        try:
+            objects = read()
+        except Refused as refused:
+            self.errors.append(f"{path}: {refused}")
+            return []
+        self._files[path] = self._redactor.redact(objects)
         return objects
 
     def add_logs(self, kubectl: Kubectl, pods: list[Object]) -> None:
@@ -129,9 +150,12 @@ class Bundle:
     def write(self, path: Path) -> None:
         """Write the bundle as a new ZIP file. Raises `OSError` if `path` exists."""
         errors = {"errors.txt": "\n".join(self.errors) + "\n"} if self.errors else {}
+        scrub = self._redactor.scrubber()
         with zipfile.ZipFile(path, "x", zipfile.ZIP_DEFLATED) as archive:
-            for name, text in {**self._files, **errors}.items():
-                archive.writestr(name, self._redactor.scrub(text))
+            for name, content in {**self._files, **errors}.items():
+                clean = scrub(content)
+                text = clean if isinstance(clean, str) else json.dumps(clean, indent=2) + "\n"
+                archive.writestr(name, text)
 
 
 def _logs_of(pod: Object) -> Iterator[tuple[str, str, tuple[str, ...]]]:

@@ -3,12 +3,14 @@
 import json
 import zipfile
 from pathlib import Path
+from typing import Any
 
 import pytest
 from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
 from fauna_plugin.kubectl import Kubectl, Refused
+from fauna_plugin.report import Bundle
 
 SECRET = "hunter2-"  # the prefix of every credential below
 ENV = [{"name": "TOKEN", "value": f"{SECRET}env"}, {"name": "A", "valueFrom": {"fieldRef": {}}}]
@@ -82,3 +84,30 @@ def test_bundle_has_objects_events_and_logs_but_no_credentials(
     )
     assert "nodes is forbidden" in files["errors.txt"]
     assert "File exists" in str(CliRunner().invoke(commands, arguments).exception)
+
+
+def bundled(tmp_path: Path, item: dict[str, Any]) -> Any:
+    """Return an object as it appears in a bundle."""
+    bundle = Bundle(log_lines=1)
+    bundle.add_objects("objects.json", lambda: [item])
+    bundle.write(tmp_path / "report.zip")
+    with zipfile.ZipFile(tmp_path / "report.zip") as archive:
+        return json.loads(archive.read("objects.json"))[0]
+
+
+def test_sidecar_output_is_redacted_after_its_pod_is_gone(tmp_path: Path) -> None:
+    """The operator quotes the last line of a failed container in conditions and events."""
+    prefix = "orders-1: CrashLoopBackOff in container {} (exit code 1, Error: "
+    event = {name: f'{prefix.format(name)}bad "{SECRET}")' for name in ("proxy", "faunadb")}
+
+    assert {**event, "proxy": f"{prefix.format('proxy')}REDACTED"} == bundled(tmp_path, event)
+
+
+def test_redaction_keeps_names_and_valid_json(tmp_path: Path) -> None:
+    """Helm repeats the namespace in an annotation, and a value can look like a key or a number."""
+    annotations = {"meta.helm.sh/release-namespace": "production", "a": "metadata", "b": "10485760"}
+    item = {"metadata": {"namespace": "production", "annotations": annotations}, "size": 10485760}
+
+    found = bundled(tmp_path, item)
+
+    assert ("production", 10485760) == (found["metadata"]["namespace"], found["size"])
