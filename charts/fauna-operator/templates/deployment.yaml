@@ -65,7 +65,7 @@ spec:
             httpGet: {path: /livez, port: health}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 120
+            failureThreshold: 600
           livenessProbe:
             httpGet: {path: /livez, port: health}
             periodSeconds: 10
