@@ -28,6 +28,12 @@ class Refused(OperatorError):
         self.code = code
 
 
+class CreateRefused(Refused):
+    """The Kubernetes API rejected a new object, for example because of a quota or a policy."""
+
+    reason = "CreateRefused"
+
+
 class NameConflict(Refused):
     """An object that does not belong to the resource has a name that the operator needs."""
 

@@ -30,6 +30,7 @@ PERSISTENT_REASONS = frozenset(
         "FailedCreate",
         "ImagePullBackOff",
         "InvalidImageName",
+        "InvalidPodTemplate",
         "NameConflict",
         "NotAllowed",
         "RunContainerError",
@@ -47,6 +48,11 @@ class Problem(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         detail = " ".join(self.detail.split())[:DETAIL_CHARS_MAX]
         return f"{self.name}: {self.reason} {detail}".rstrip()
+
+
+def creation_failure(manifest: Object, cause: object) -> str:
+    """Return the message for an object that was not created. A webhook's denial names no object."""
+    return f"cannot create {manifest['kind']} {manifest['metadata']['name']}: {cause}"
 
 
 def pod_problem(pod: Object) -> Problem | None:

@@ -209,6 +209,11 @@ class Job(msgspec.Struct, frozen=True):
     problem: Problem | None = None  # why an unfinished Job is not running
     blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
 
+    @property
+    def cause(self) -> str:
+        """The reason of `problem`, or "" if there is none."""
+        return self.problem.reason if self.problem is not None else ""
+
     def progress(self, activity: str) -> str:
         """Describe an unfinished Job, which does `activity` unless it has a problem."""
         if self.problem is not None:

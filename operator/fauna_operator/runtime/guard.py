@@ -11,8 +11,16 @@ Merge patches and deletes need no check. They carry the UID of an object that wa
 import msgspec
 
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.errors import NameConflict, NotAllowed, Stale
+from fauna_operator.errors import (
+    CreateRefused,
+    NameConflict,
+    NotAllowed,
+    Refused,
+    Stale,
+    Unreachable,
+)
 from fauna_operator.model import Spec
+from fauna_operator.model.problems import creation_failure
 from fauna_operator.render import names
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
 from fauna_operator.render.restrictions import RESTRICTIONS
@@ -37,7 +45,7 @@ class GuardedKubernetes:
         return await self._kube.find_events(namespace, uid)
 
     async def create(self, manifest: Object) -> Object:
-        """Create an object. Also raises `NotAllowed` and `NameConflict`."""
+        """Create an object. Also raises `NotAllowed`, `NameConflict` and `CreateRefused`."""
         _require_allowed(manifest)
         try:
             return await self._kube.create(manifest)
@@ -45,6 +53,10 @@ class GuardedKubernetes:
             if manifest["kind"] != "Event":
                 await self._require_own_name(manifest)
             raise
+        except Refused as refused:
+            raise CreateRefused(creation_failure(manifest, refused), code=refused.code) from refused
+        except Unreachable as error:  # for example, an admission webhook is down
+            raise Unreachable(creation_failure(manifest, error)) from error
 
     async def dry_run(self, manifest: Object) -> None:
         """Validate and admit a new object without storing it."""
@@ -99,6 +111,4 @@ def _require_allowed(manifest: Object) -> None:
         case _:
             return
     if error:
-        raise NotAllowed(
-            f"cannot create {manifest['kind']} {manifest['metadata']['name']}: {error}"
-        )
+        raise NotAllowed(creation_failure(manifest, error))

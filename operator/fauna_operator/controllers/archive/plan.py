@@ -133,8 +133,10 @@ def updated_status(
     observed: Observation, before: Mapping[str, Any], generation: int, now: float
 ) -> dict[str, Any] | None:
     """Return the cluster's status with the backup fields updated, or None if nothing changes."""
+    entries = before.get("conditions") or []
+    others = [entry for entry in entries if entry["type"] not in (BACKUP_HEALTHY, ARCHIVE_HEALTHY)]
     if not observed.uses_backups:
-        return None
+        return None if others == entries else {**before, "conditions": others}
     states = {BACKUP_HEALTHY: _backup_health(observed.backups)}
     if problem := observed.certificate_problem:
         states[BACKUP_HEALTHY] = "False", problem.reason, str(problem)
@@ -142,9 +144,7 @@ def updated_status(
         states[ARCHIVE_HEALTHY] = "Unknown", "Hibernated", "archiving continues after hibernation"
     elif observed.archive_enabled:
         states[ARCHIVE_HEALTHY] = _archive_health(observed.archiver, observed.archiver_problem)
-    entries = before.get("conditions") or []
     fresh = conditions(states, entries, generation, now)
-    others = [entry for entry in entries if entry["type"] not in (BACKUP_HEALTHY, ARCHIVE_HEALTHY)]
     positions = {entry["type"]: index for index, entry in enumerate(entries)}
     merged = sorted(
         [*others, *fresh], key=lambda entry: positions.get(entry["type"], len(positions))

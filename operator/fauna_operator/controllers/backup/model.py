@@ -151,6 +151,7 @@ class Backup(msgspec.Struct, frozen=True):
     deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
     finalizers: tuple[str, ...] = ()
     progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
+    reason: str = ""  # the reason of the Ready condition while that is false
     inherited: bool = False  # the record is that of an earlier resource, which may still exist
     restore: str = ""  # UID of the FaunaRestore whose safety backup this is
 
@@ -175,6 +176,7 @@ class Backup(msgspec.Struct, frozen=True):
             spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
             record=record,
             progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
+            reason=ready.get("reason", ""),
             inherited=saved is not None and saved.uid != metadata["uid"],
             restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
             deleted=epoch(deleted_at) if deleted_at else None,

@@ -23,6 +23,7 @@ from fauna_operator.controllers.backup.model import (
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.controllers.job.outcome import (
     blocked_hash,
+    external_failure,
     job_pods,
     job_state,
     success_message,
@@ -104,7 +105,7 @@ def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | 
     last_failure = _parse_termination_message(failures[-1]) if failures else {}
     result = _parse_termination_message({"message": success_message(job, pods) or ""})
     why = ": ".join(str(last_failure[key]) for key in ("reason", "detail") if last_failure.get(key))
-    reason = str(failed.get("reason", ""))
+    why, reason = external_failure(job, pods) or why, str(failed.get("reason", ""))
     return JobState(
         name=metadata["name"],
         uid=metadata["uid"],

@@ -35,7 +35,7 @@ def status(
     states = {
         "Succeeded": succeeded,
         "Verified": _verified(backup, record),
-        **readiness(ready, stalled=ready[1] in (FAILED, *PERSISTENT_REASONS)),
+        **readiness(ready, stalled=ready[1] in (FAILED, "NoStorage", *PERSISTENT_REASONS)),
     }
     return {
         **fields,

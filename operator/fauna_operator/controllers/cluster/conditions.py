@@ -7,14 +7,15 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from fauna_operator.controllers.cluster.operation import current_operation
 from fauna_operator.controllers.cluster.root_secret_status import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
-from fauna_operator.model import Blocked, Desired, Observed, Plan
+from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.observed import CONTACT_MS_MAX
-from fauna_operator.model.problems import PERSISTENT_REASONS
+from fauna_operator.model.problems import PERSISTENT_REASONS, creation_failure
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 RESUME_S_MAX = 300.0  # a cluster that has no leader this long after hibernation has an outage
@@ -38,15 +39,25 @@ PROGRESS_REASONS = {
     "RemoveBlocked": "Stalled",
     "ReplaceBlocked": "Stalled",
     "Unschedulable": "Unschedulable",
+    "CreateRefused": "Stalled",
     "ReconcileFailed": "Stalled",
     "Recovering": "Restoring",
     "Restoring": "Restoring",
     "RestoreFailed": "Stalled",
     "AutoRestoreBlocked": "Stalled",
 }
+# The reason of the Progressing condition for each type of `status.operation`.
+OPERATION_REASONS = {
+    "AddMember": "Scaling",
+    "Bootstrap": "Bootstrapping",
+    "RemoveMember": "Scaling",
+    "ReplaceMember": "Replacing",
+    "Rollout": "Updating",
+}
 STALLED_REASONS = ("Stalled", "Unschedulable")  # these do not resolve without intervention
 # The reasons of Ready that say only that a pod is being waited for. Its problem replaces them.
 WAITING_REASONS = (
+    "Adopting",
     "Bootstrapping",
     "CatchingUp",
     "MembersNotReady",
@@ -56,15 +67,19 @@ WAITING_REASONS = (
 )
 # The reasons of Ready that make the Stalled condition true.
 INTERVENTION_REASONS = PERSISTENT_REASONS | {
+    "AutoRestoreBlocked",
     "CASecretMissing",
     "DiskFull",
+    "HibernationBlocked",
     "IdentityMismatch",
     "InconsistentVolumes",
+    "NetworkPolicyRefused",
     "RemoveBlocked",
     "ReplaceBlocked",
     "RestoreFailed",
     "RolloutStuck",
     "RootSecretInvalid",
+    "ServiceRefused",
     "UnclaimedVolumes",
     "VolumeLost",
 }
@@ -75,17 +90,26 @@ def condition_states(
     desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked], now: float
 ) -> dict[str, ConditionState]:
     """Return the state of each condition that the cluster controller owns, by condition type."""
+    operation = OPERATION_REASONS.get(
+        current_operation(desired, observed, plan, now).get("type", "")
+    )
+    blocked = (*_refusal_being_retried(observed, plan), *blocked)
     available = _hibernation(desired, observed, plan) or _available(desired, observed)
     ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
     stalled = ready[1] in INTERVENTION_REASONS
     suspended = desired.spec.paused or ready[1] == "Hibernated"
     hibernated = str(available[1] == "Hibernated"), *available[1:]
     resuming = available[1] == "Resuming" and not desired.spec.paused
+    # An operation continues through routine steps, and through an election but not an outage.
+    is_electing = plan.rule == "require_leader" and available[0] == "True"
+    routine = (operation or "Reconciling") if plan.actions else operation if is_electing else None
     stopped = available[1] in ("Hibernating", "Hibernated")
     states = {
         "Available": available,
         **({"Ready": ready} if suspended else readiness(ready, stalled=stalled)),
-        "Progressing": _progressing(plan, blocked, observed, resuming=resuming),
+        "Progressing": _progressing(
+            plan, blocked, observed, operation, "Resuming" if resuming else routine
+        ),
         "Degraded": (
             _degraded_in_hibernation(observed) if stopped else _degraded(desired, observed, blocked)
         ),
@@ -259,6 +283,15 @@ def _ready(
     return "True", "AllMembersReady", ""
 
 
+def _refusal_being_retried(observed: Observed, plan: Plan) -> tuple[Blocked, ...]:
+    """Return the reported refusal, if any, of an object that the plan tries to create again."""
+    previous = find_condition(observed.status, "Ready", "False")
+    message = str(previous["message"]) if previous.get("reason") == "CreateRefused" else ""
+    manifests = [action.manifest for action in plan.actions if isinstance(action, Create)]
+    is_retry = any(creation_failure(each, "") in message for each in manifests)
+    return (Blocked("CreateRefused", message),) if is_retry else ()
+
+
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
     """Put the pods and Jobs that are not running at the start of a false Ready condition."""
     status, reason, message = ready
@@ -275,8 +308,17 @@ def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
 
 
 def _progressing(
-    plan: Plan, blocked: Iterable[Blocked], observed: Observed, *, resuming: bool
+    plan: Plan,
+    blocked: Iterable[Blocked],
+    observed: Observed,
+    operation: str | None,
+    routine: str | None,
 ) -> ConditionState:
+    """Return the Progressing condition.
+
+    `operation` is the reason for the operation in progress, if there is one. `routine` is the
+    reason to report if nothing more specific applies, or None if the cluster is then idle.
+    """
     waits = [
         (PROGRESS_REASONS[blocker.reason], blocker.message)
         for blocker in blocked
@@ -284,11 +326,12 @@ def _progressing(
     ]
     for reason, message in waits:
         if reason not in STALLED_REASONS:
-            replacing = reason == "Scaling" and plan.progress_reason == "Replacing"
+            replacing = reason == "Scaling" and "Replacing" in (operation, plan.progress_reason)
             return "True", "Replacing" if replacing else reason, message
     actions = "; ".join(str(action) for action in plan.actions)
     if plan.actions and plan.progress_reason:  # one operation proceeds even if another is stalled
-        return "True", plan.progress_reason, actions
+        is_step = plan.progress_reason in OPERATION_REASONS.values()
+        return "True", operation if operation and is_step else plan.progress_reason, actions
     for reason, message in waits:
         return "False", reason, message
     pending = next((pod for pod in observed.inventory.pods if pod.unschedulable), None)
@@ -296,9 +339,7 @@ def _progressing(
         nodes = observed.inventory.nodes
         node_count = f" ({len(nodes)} nodes)" if nodes is not None else ""
         return "False", "Unschedulable", f"{pending.name}{node_count}: {pending.unschedulable}"
-    if plan.actions or resuming:
-        return "True", "Resuming" if resuming else "Reconciling", actions
-    return "False", "Idle", ""
+    return ("True", routine, actions) if routine else ("False", "Idle", "")
 
 
 def _degraded(desired: Desired, observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:

@@ -72,6 +72,8 @@ def current_operation(desired: Desired, observed: Observed, plan: Plan, now: flo
     if current is None:
         busy = plan.actions or any(b.final and b.reason != "Hibernated" for b in plan.blocked)
         return previous if busy else {}
+    if previous.get("type") == "ReplaceMember" and plan.rule == "retire_members":
+        current["type"] = "ReplaceMember"  # retiring the old member is its last step
     identifying_keys = ("type",) if current["type"] in WHOLE_CLUSTER_TYPES else ("type", "member")
     if all(previous.get(key) == current.get(key) for key in identifying_keys):
         current["startedAt"] = previous.get("startedAt", iso(now))

@@ -11,7 +11,12 @@ from typing import Any
 import msgspec
 
 from fauna_operator import pki
-from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
+from fauna_operator.controllers.job.outcome import (
+    external_failure,
+    job_pods,
+    job_state,
+    success_message,
+)
 from fauna_operator.model import (
     Certificate,
     ClusterIdentity,
@@ -205,7 +210,7 @@ def job(item: Object, pods: Sequence[Object]) -> Job:
         resource_version=metadata["resourceVersion"],
         pvc_uid=annotation(item, names.PVC_UID),
         state=state,
-        message=message,
+        message=(external_failure(item, pods) if state == "Failed" else "") or message,
         result=_job_output(success_message(item, pods) or ""),
     )
 

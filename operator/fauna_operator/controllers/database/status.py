@@ -23,6 +23,7 @@ from fauna_operator.model.conditions import ConditionState, conditions, readines
 # The reasons that persist until the user changes something.
 STALLED_REASONS = frozenset(
     {
+        "CreateRefused",
         "DataLossNotConfirmed",
         "DuplicateDatabase",
         "IndexBuildFailed",

@@ -17,7 +17,7 @@ from typing import Any, Literal
 
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, container_status, termination
-from fauna_operator.model.problems import Problem
+from fauna_operator.model.problems import Problem, pod_problem
 from fauna_operator.render import names
 
 Object = Mapping[str, Any]
@@ -58,6 +58,18 @@ def blocked_hash(job: Object, pods: Iterable[Object], problem: Problem | None) -
     if problem is None or is_working:
         return ""
     return str(job["metadata"].get("annotations", {}).get(names.TEMPLATE_HASH, ""))
+
+
+def external_failure(job: Object, pods: Iterable[Object]) -> str:
+    """Return why the Job's last pod failed, or "" if the operator's command can explain that.
+
+    The command leaves no explanation if it was evicted, ran out of memory or never started.
+    """
+    for pod in job_pods(job, pods)[-1:]:
+        ended, is_evicted = termination(pod), pod.get("status", {}).get("reason") == "Evicted"
+        if not ended or is_evicted or ended.get("reason") == "OOMKilled":
+            return str(pod_problem(pod) or "")
+    return ""
 
 
 def cleanup(job: Object, pods: Iterable[Object]) -> list[Manifest]:

@@ -14,6 +14,8 @@ index for a source such as "latest". They are stored in the status, so every lat
 same point even if the store changes.
 """
 
+from typing import Any
+
 import msgspec
 
 from fauna_operator.controllers.backup.model import COMPLETED as BACKUP_COMPLETED
@@ -286,8 +288,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
     job = observed.validation_job
     if job is None:
-        error = template_error(_desired(request, observed).spec, "restore")
-        return _wait(request, now, error) if error else Step(create=_trial_job(request, observed))
+        return _create_validation_job(request, observed, now)
     if job.pvc_uid != request.uid:
         why = f"Job {job.name} from an earlier restore with this name still exists; delete it"
         conflict = conflict_message("Job", job.name, request.cluster)
@@ -299,7 +300,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
     if job.blocked_hash and supersedes(_trial_job(request, observed), job.blocked_hash):
         return Step(delete=job)
     if job.state != "Complete":
-        return _wait(request, now, job.progress("validating the backup"))
+        return _wait(request, now, job.progress("validating the backup"), job.cause)
     return _after_validation(request, observed, job, now)
 
 
@@ -320,6 +321,12 @@ def _trial_job(request: RestoreRequest, observed: Observation) -> Manifest:
         owner=request,
     )
     return trial_job(_desired(request, observed), job_spec)
+
+
+def _create_validation_job(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    if error := template_error(_desired(request, observed).spec, "restore"):
+        return _wait(request, now, error, "InvalidPodTemplate")
+    return Step(create=_trial_job(request, observed))
 
 
 def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
@@ -392,7 +399,8 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false skips it"
         return _update_status(request, now, phase=FAILED, message=why)
     if record.phase != BACKUP_COMPLETED:
-        return _wait(request, now, f"FaunaBackup {name} is {safety_backup.progress}")
+        message = f"FaunaBackup {name} is {safety_backup.progress}"
+        return _wait(request, now, message, safety_backup.reason)
     return _update_status(
         request,
         now,
@@ -466,7 +474,7 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
             request, now, phase=COMPLETED, message="the cluster is ready", **changes
         )
     message = f"{target.status.get('phase', 'Pending')}: {ready.get('message', '')}"
-    return _update_status(request, now, message=message, **changes)
+    return _update_status(request, now, message=message, cause=ready.get("reason", ""), **changes)
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
@@ -485,11 +493,11 @@ def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
     return {"restore": restore}
 
 
-def _wait(request: RestoreRequest, now: float, message: str) -> Step:
-    return _update_status(request, now, message=message)
+def _wait(request: RestoreRequest, now: float, message: str, cause: str = "") -> Step:
+    return _update_status(request, now, message=message, cause=cause)
 
 
-def _update_status(request: RestoreRequest, now: float, **changes: object) -> Step:
+def _update_status(request: RestoreRequest, now: float, **changes: Any) -> Step:
     """Return a step that writes the changed status, or an empty step if nothing changes."""
     updated = updated_restore_status(request, now, **changes)
     return Step(updated) if updated != request.status else Step()

@@ -60,7 +60,7 @@ class RestoreReconciler(Reconciler):
         error, self._last_error = self._last_error, None
         if error is None or request.status.phase in CLUSTER_OWNED_PHASES:
             return False
-        updated = updated_restore_status(request, now, message=error.message)
+        updated = updated_restore_status(request, now, message=error.message, cause=error.reason)
         if updated == request.status:
             return False
         await actor.write_status(updated)

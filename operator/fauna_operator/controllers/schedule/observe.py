@@ -54,7 +54,8 @@ def _is_run_of(item: Object, schedule: Schedule) -> bool:
 
 
 def _parse_backup(item: Object) -> ScheduledBackup:
-    metadata, record = item["metadata"], Backup.from_resource(item).record
+    backup = Backup.from_resource(item)
+    metadata, record = item["metadata"], backup.record
     minute = metadata["name"].rpartition("-")[2]
     # The record keeps its time when the resource is created again.
     created = epoch(record.started_at or metadata["creationTimestamp"])
@@ -67,4 +68,5 @@ def _parse_backup(item: Object) -> ScheduledBackup:
         completed_at=record.completed_at,
         verified_at=record.verified_at,
         deleting="deletionTimestamp" in metadata,
+        progress=backup.progress,
     )

@@ -236,9 +236,16 @@ def status(
     if upcoming is not None:
         fields["nextScheduleTime"] = iso(upcoming)
     reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")
+    held_up = [
+        backup for backup in backups if backup.active and backup.progress not in ("", backup.phase)
+    ]
+    if held_up and reason in ("Scheduled", "Waiting"):
+        message = f"FaunaBackup {held_up[0].name} is {held_up[0].progress}"
     # A suspended or waiting schedule does what its spec says, so it must not fail a health check.
     ready = str(reason in ("Scheduled", "Suspended", "Waiting")), reason, message
-    states = readiness(ready, stalled=reason in ("InvalidSchedule", "NameConflict"))
+    states = readiness(
+        ready, stalled=reason in ("CreateRefused", "InvalidSchedule", "NameConflict")
+    )
     return {
         **fields,
         "observedGeneration": schedule.generation,

@@ -32,6 +32,7 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
     completed_at: str = ""
     verified_at: str = ""
     deleting: bool = False
+    progress: str = ""  # the phase, followed by what an unfinished backup is waiting for
 
     @property
     def active(self) -> bool:

@@ -13,6 +13,7 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
+from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
     FAILED,
     TERMINAL_PHASES,
@@ -108,10 +109,10 @@ def min_timestamp(view: View) -> int:
     )
 
 
-def wait_for(view: View, request: RestoreRequest, why: str) -> Outcome:
+def wait_for(view: View, request: RestoreRequest, why: str, cause: str = "") -> Outcome:
     """Record what a restore is waiting for in its status, and end planning."""
     if request.status.message != why:
-        return report(view, request, message=why)
+        return report(view, request, message=why, cause=cause)
     return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {why}")
 
 
@@ -128,8 +129,14 @@ def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:
     )
 
 
-def updated_restore_status(request: RestoreRequest, now: float, **changes: Any) -> RestoreStatus:
-    """Return the status with `changes` applied and its times and conditions updated."""
+def updated_restore_status(
+    request: RestoreRequest, now: float, *, cause: str = "", **changes: Any
+) -> RestoreStatus:
+    """Return the status with `changes` applied and its times and conditions updated.
+
+    `cause` is the reason of a failure that holds up the restore. If it needs intervention, it
+    replaces the phase as the reason of Ready, and the restore is Stalled.
+    """
     before = request.status
     updated = msgspec.structs.replace(before, **changes)
     if not updated.started_at:
@@ -137,10 +144,11 @@ def updated_restore_status(request: RestoreRequest, now: float, **changes: Any) 
     if updated.phase in TERMINAL_PHASES and not updated.completed_at:
         updated = msgspec.structs.replace(updated, completed_at=iso(now))
     succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
-    ready = str(succeeded == "True"), updated.phase, updated.message
+    is_stuck = cause in PERSISTENT_REASONS
+    ready = str(succeeded == "True"), cause if is_stuck else updated.phase, updated.message
     states = {
         "Succeeded": (succeeded, updated.phase, updated.message),
-        **readiness(ready, stalled=updated.phase == FAILED),
+        **readiness(ready, stalled=is_stuck or updated.phase == FAILED),
     }
     generation = int(request.resource["metadata"].get("generation", 1))
     entries = tuple(conditions(states, before.conditions, generation, now))

@@ -33,6 +33,7 @@ from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
 from fauna_operator.model.dates import iso
 from fauna_operator.model.identity import RestoreOrigin
+from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
     ACCEPTED,
     CLUSTER_OWNED_PHASES,
@@ -182,13 +183,13 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     job, action = _ensure_job(view, job_spec)
     if action is not None:
         why = view.observed.rejections.get(job_spec.name)
-        refused = f"cannot create Job {job_spec.name}: {why}"
-        return wait_for(view, request, refused) if why else Outcome((action,))
+        return wait_for(view, request, why, "CreateRefused") if why else Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
         return fail_restore(view, request, why)
     if job.state != "Complete":
-        return wait_for(view, request, job.progress(f"restoring the backup to {pvc.name}"))
+        progress = job.progress(f"restoring the backup to {pvc.name}")
+        return wait_for(view, request, progress, job.cause)
     loss = estimate_data_loss(view, int(job.result.get("index", 0)))
     reported = report(
         view,
@@ -291,15 +292,19 @@ def _start_incarnation(
         return Outcome(quarantines)
     if request is not None and request.uid == restore_origin.uid:
         message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
-        return report(view, request, phase=STARTING, message=message + _pod_problems(view))
+        return report(view, request, phase=STARTING, **_with_pod_problems(view, message))
     return NOTHING
 
 
-def _pod_problems(view: View) -> str:
-    """Return a suffix for a FaunaRestore's message that names the members that cannot start."""
-    observed = view.observed
-    problems = [str(pod.problem) for pod in observed.inventory.pods if pod.problem]
-    return "".join(f"; {text}" for text in sorted({*problems, *observed.rejections.values()}))
+def _with_pod_problems(view: View, message: str) -> dict[str, str]:
+    """Return a FaunaRestore's `message` and `cause`, which name the members that cannot start."""
+    pods, rejections = view.observed.inventory.pods, view.observed.rejections
+    reasons = {str(pod.problem): pod.problem.reason for pod in pods if pod.problem}
+    reasons |= dict.fromkeys(rejections.values(), "CreateRefused")
+    return {
+        "message": "; ".join([message, *sorted(reasons)]),
+        "cause": min(PERSISTENT_REASONS.intersection(reasons.values()), default=""),
+    }
 
 
 def complete_restore(view: View) -> Outcome:
@@ -345,7 +350,7 @@ def _report_scale_up(
             f"{message}; quorum was lost again, and FaunaRestore {next_request.name} takes over"
         )
         return report(view, request, phase=FAILED, message=message)
-    return report(view, request, phase=SCALING_UP, message=message + _pod_problems(view))
+    return report(view, request, phase=SCALING_UP, **_with_pod_problems(view, message))
 
 
 def _loss_report(request: RestoreRequest) -> str:

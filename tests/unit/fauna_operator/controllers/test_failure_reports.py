@@ -1,0 +1,230 @@
+"""Tests that the cause of a failure reaches the watched resource, stays there, and then clears."""
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
+from fauna_operator.controllers.backup.observe import parse_job
+from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
+from fauna_operator.controllers.cluster import parse
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
+from fauna_operator.errors import OperatorError, Refused
+from fauna_operator.model import Blocked
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.render import names
+from fauna_operator.runtime.reconciler import Reconciler
+from support.k8s import fake_cluster, fake_jobs, fake_restore
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment
+
+DENIAL = 'admission webhook "policy" denied the request'  # it does not name the object
+
+
+def refuse(monkeypatch: pytest.MonkeyPatch, env: Any, kind: str, suffix: str = "") -> None:
+    """Make the API server reject the new objects of a kind whose names end with `suffix`."""
+    create = env.create
+
+    async def admit(manifest: Object) -> Any:
+        if manifest["kind"] == kind and manifest["metadata"]["name"].endswith(suffix):
+            raise Refused(DENIAL, code="400")
+        return await create(manifest)
+
+    monkeypatch.setattr(env, "create", admit)
+
+
+def run(count: int, *reconcilers: Reconciler, after: Callable[[], None] = lambda: None) -> None:
+    """Run rounds of reconciles, and pass errors on as the work queue does."""
+
+    async def rounds() -> None:
+        for _, reconciler in itertools.product(range(count), reconcilers):
+            try:
+                await reconciler.reconcile()
+            except OperatorError as error:
+                reconciler.on_error(Blocked(error.reason, str(error)))
+            after()
+
+    asyncio.run(rounds())
+
+
+def stall(resource: Object) -> str:
+    """Return the reason and message of the Stalled condition, or "" if it is absent."""
+    stalled = find_condition(resource["status"], "Stalled", "True")
+    return f"{stalled['reason']}: {stalled['message']}" if stalled else ""
+
+
+def phases(env: ClusterEnvironment) -> list[str]:
+    """Reconcile the cluster until it is Ready, and return each phase that it enters."""
+    seen = []
+
+    def record() -> None:
+        seen.append(env.objects[names.KIND, NAME]["status"]["phase"])
+        env.run_kubelets()
+
+    run(70, ClusterReconciler(env, env, (NAMESPACE, NAME)), after=record)
+    assert "True" == fake_cluster.conditions(env)["Ready"][0]
+    return [phase for phase, _ in itertools.groupby(seen)]
+
+
+@pytest.mark.parametrize(
+    ("change", "phase"),
+    [
+        ({"replicas": 5}, "Scaling"),
+        ({"replicas": 1}, "Scaling"),
+        ({"image": {"tag": "next"}}, "Updating"),
+        ({"replaceMembers": [2]}, "Replacing"),
+    ],
+)
+def test_phase_is_constant_during_an_operation(change: Object, phase: str) -> None:
+    env = fake_cluster.new_environment()
+    assert ["Bootstrapping", "Running"] == phases(env)
+
+    env.objects[names.KIND, NAME]["spec"] |= change
+
+    seen = phases(env)
+    assert [phase, "Running"] == seen[seen.index(phase) :]
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"), [("Pod", "orders-1"), ("PersistentVolumeClaim", "data-orders-1")]
+)
+def test_refused_member_stalls_the_cluster_across_retries(
+    kind: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    env, clock, seen = fake_cluster.new_environment(replicas=1), itertools.count(), set()
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: 5.0 * next(clock))
+    refuse(monkeypatch, env, kind)
+    run(15, reconciler)
+
+    run(15, reconciler, after=lambda: seen.add(stall(env.objects[names.KIND, NAME])))
+
+    assert {f"CreateRefused: cannot create {kind} {name}: {DENIAL}"} == seen
+    monkeypatch.undo()
+    run(25, reconciler, after=env.run_kubelets)
+    assert "True" == fake_cluster.conditions(env)["Ready"][0]
+
+
+def test_invalid_pod_template_stalls_the_cluster() -> None:
+    env = fake_cluster.new_environment(podTemplates={"member": {"spec": {"hostname": "a"}}})
+
+    run(15, ClusterReconciler(env, env, (NAMESPACE, NAME)), after=env.run_kubelets)
+
+    assert stall(env.objects[names.KIND, NAME]).startswith("InvalidPodTemplate")
+
+
+def test_refused_job_stalls_its_backup_and_appears_in_the_schedule(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    env = fake_jobs.new_environment()
+    template = {"spec": {"clusterRef": {"name": NAME}}}
+    spec = {"schedule": "0 0 1 1 *", "immediate": True, "template": template}
+    env.put({"kind": "FaunaScheduledBackup", "metadata": {"name": "yearly"}, "spec": spec})
+    scheduler = ScheduleReconciler(env, (NAMESPACE, "yearly"), lambda: env.now)
+    run(1, scheduler)
+    (name,) = (name for kind, name in env.objects if kind == "FaunaBackup")
+    reconciler = BackupReconciler(env, ClusterLocks(), (NAMESPACE, name), lambda: env.now)
+    refuse(monkeypatch, env, "Job")
+
+    def schedule_message() -> str:
+        status = env.objects["FaunaScheduledBackup", "yearly"]["status"]
+        return str(find_condition(status, "Ready")["message"])
+
+    run(5, reconciler, scheduler)
+
+    cause = f"cannot create Job {name}-backup: {DENIAL}"
+    assert f"CreateRefused: {cause}" == stall(env.objects["FaunaBackup", name])
+    assert f"FaunaBackup {name} is Running: {cause}" == schedule_message()
+    monkeypatch.undo()
+    run(3, reconciler, scheduler)
+    assert ("", "") == (stall(env.objects["FaunaBackup", name]), schedule_message())
+
+
+@pytest.mark.parametrize("job", ["back-validate", "back-restore"])
+def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    env, clock = fake_restore.new_environment(replicas=1), itertools.count()
+    cluster = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: 1.0 * next(clock))
+    restore = RestoreReconciler(env, (NAMESPACE, "back"), lambda *_: None)
+    run(20, cluster, after=env.run_kubelets)
+    env.request_restore(fake_restore.EXTERNAL, "back", safetyBackup=False)
+    refuse(monkeypatch, env, "Job", job)
+
+    run(20, restore, cluster, after=env.run_kubelets)
+
+    expected = f"CreateRefused: cannot create Job {job}: {DENIAL}"
+    assert expected == stall(env.objects["FaunaRestore", "back"])
+    monkeypatch.undo()
+    run(60, restore, cluster, after=env.run_kubelets)
+    assert ({"back": "Completed"}, "") == (
+        env.restores(),
+        stall(env.objects["FaunaRestore", "back"]),
+    )
+
+
+def test_backup_conditions_are_removed_with_the_backup_settings() -> None:
+    env = fake_jobs.new_environment()
+    reconciler = ArchiveReconciler(env, (NAMESPACE, NAME), lambda: env.now)
+    env.objects[names.KIND, NAME]["spec"]["backup"]["archive"] = {"enabled": True}
+    run(1, reconciler)
+    assert find_condition(env.objects[names.KIND, NAME]["status"], "ArchiveHealthy")
+
+    del env.objects[names.KIND, NAME]["spec"]["backup"]
+    run(1, reconciler)
+
+    conditions = env.objects[names.KIND, NAME]["status"]["conditions"]
+    assert ["Available"] == [each["type"] for each in conditions]
+
+
+def container(name: str, code: int, reason: str, message: str = "") -> Object:
+    terminated = {"exitCode": code, "reason": reason, "message": message}
+    return {"name": name, "state": {"terminated": terminated}}
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        (
+            {"containerStatuses": [container("faunadb", 137, "OOMKilled")]},
+            "p: ContainerFailed in container faunadb (exit code 137, OOMKilled)",
+        ),
+        (
+            {"initContainerStatuses": [container("setup", 2, "Error", "no token")]},
+            "p: ContainerFailed in container setup (exit code 2, Error: no token)",
+        ),
+        (
+            {
+                "reason": "Evicted",
+                "message": "low on ephemeral-storage",
+                "containerStatuses": [container("faunadb", 143, "Error")],
+            },
+            "p: Evicted (low on ephemeral-storage)",
+        ),
+        (
+            {
+                "reason": "DeadlineExceeded",  # the operator has stopped a sidecar
+                "containerStatuses": [
+                    container("envoy", 137, "Error"),
+                    container("faunadb", 1, "Error", '{"reason": "store", "detail": "denied"}'),
+                ],
+            },
+            "store: denied",
+        ),
+    ],
+)
+def test_failed_job_keeps_the_cause_from_its_last_pod(status: Object, expected: str) -> None:
+    failed = {"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded", "message": "m"}
+    metadata = {"name": "j", "uid": "j", "resourceVersion": "1", "ownerReferences": [{"uid": "b"}]}
+    job = {"metadata": metadata, "status": {"conditions": [failed]}}
+    pod = {
+        "metadata": {"name": "p", "ownerReferences": [{"uid": "j"}]},
+        "status": {"phase": "Failed", **status},
+    }
+
+    backup = parse_job(job, [pod], "b")
+
+    assert backup is not None
+    assert (expected, expected) == (backup.message, parse.job(job, [pod]).message)
