@@ -425,6 +425,20 @@ def test_deletion_waits_for_the_cluster_unless_it_is_gone(shop: Scenario) -> Non
     assert shop.database_exists()
 
 
+def test_deleting_the_namespace_keeps_the_database_even_while_the_cluster_runs(
+    shop: Scenario,
+) -> None:
+    """Kubernetes deletes the resources in any order, and the volumes may be retained."""
+    shop.spec["reclaimPolicy"] = "Delete"
+    shop.converge()
+    shop.put("Namespace", NAMESPACE)["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+
+    shop.kube.remove("FaunaDatabase", "shop")
+
+    assert {} == shop.converge()
+    assert shop.database_exists()
+
+
 def test_database_waits_for_a_hibernated_cluster_and_keeps_its_secrets(shop: Scenario) -> None:
     shop.converge()
     shop.kube.objects["FaunaCluster", "orders"]["spec"]["hibernated"] = True

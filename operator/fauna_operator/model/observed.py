@@ -219,7 +219,7 @@ class UnclaimedVolume(msgspec.Struct, frozen=True):
     name: str
     uid: str
     member_id: int
-    was_used: bool  # False for a static volume that an administrator has reserved in advance
+    retained: bool  # False if it is about to be deleted, or is static and has never been bound
 
 
 class BaseBackup(msgspec.Struct, frozen=True):

@@ -49,7 +49,7 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
         async with asyncio.TaskGroup() as group:
             cluster_resource = group.create_task(kube.get("FaunaCluster", namespace, cluster))
             backup_job = group.create_task(kube.get("Job", namespace, backup.backup_job_name))
-            terminating = group.create_task(_is_terminating(kube, namespace))
+            terminating = group.create_task(is_terminating(kube, namespace))
             pods = group.create_task(kube.find("Pod", namespace, f"{names.BACKUP}={backup.name}"))
             running_backups = group.create_task(_other_running_backups(kube, backup))
             deletion = group.create_task(_read_delete_job(kube, backup))
@@ -218,7 +218,7 @@ async def _read_delete_job(kube: Kubernetes, backup: Backup) -> Object | None:
     return await kube.get("Job", backup.namespace, backup.delete_job_name)
 
 
-async def _is_terminating(kube: Kubernetes, namespace: str) -> bool:
+async def is_terminating(kube: Kubernetes, namespace: str) -> bool:
     """Return whether the namespace is being deleted, or False if reading it is forbidden."""
     try:
         found = await kube.get("Namespace", "", namespace)

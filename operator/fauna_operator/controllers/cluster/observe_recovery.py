@@ -60,12 +60,13 @@ async def _read_unclaimed_volumes(
         member = re.fullmatch(rf"data-{desired.name}-([0-9]+)", claim.get("name", ""))
         if not member or claim.get("namespace") != desired.namespace:
             continue
-        discarded = phase == "Released" and spec.get("persistentVolumeReclaimPolicy") == "Delete"
-        if claim.get("uid") not in known_uids and not discarded:
+        deletes = spec.get("persistentVolumeReclaimPolicy") == "Delete"
+        if claim.get("uid") not in known_uids and not (deletes and phase == "Released"):
             metadata = item["metadata"]
             # A restore tool removes the claim's UID, but keeps the provisioner's annotation.
-            was_used = bool(claim.get("uid")) or PROVISIONED_BY in metadata.get("annotations", {})
+            provisioned = PROVISIONED_BY in metadata.get("annotations", {})
+            retained = not deletes if claim.get("uid") else provisioned
             volumes.append(
-                UnclaimedVolume(metadata["name"], metadata["uid"], int(member[1]), was_used)
+                UnclaimedVolume(metadata["name"], metadata["uid"], int(member[1]), retained)
             )
     return tuple(volumes)

@@ -178,7 +178,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     `unavailable` is the reason that the database could not be read. Otherwise `contents` is None if
     the database does not exist. `is_managed` is false if no database can belong to this resource,
-    because the cluster is gone or another FaunaDatabase has precedence.
+    because the cluster or its namespace is deleted, or another FaunaDatabase has precedence.
     """
 
     secrets: dict[str, KeySecret] = {}

@@ -7,6 +7,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.backup.observe import is_terminating
 from fauna_operator.controllers.cluster.parse import (
     is_part_of,
     is_ready,
@@ -74,6 +75,11 @@ class Observer:
         if resource is None or "deletionTimestamp" in resource["metadata"]:
             missing = Blocked("ClusterNotFound", f"FaunaCluster {name} does not exist")
             return msgspec.structs.replace(observed, unavailable=missing, is_managed=False)
+        if database.deleting and await is_terminating(self._kube, database.namespace):
+            ending = Blocked(
+                "ClusterNotFound", f"FaunaCluster {name} is deleted with its namespace"
+            )
+            return msgspec.structs.replace(observed, unavailable=ending, is_managed=False)
         if duplicate := await self._duplicate(database):
             return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False)
         cluster, status = Desired.from_resource(resource), resource.get("status") or {}

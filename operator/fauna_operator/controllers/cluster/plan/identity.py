@@ -48,7 +48,7 @@ def _unclaimed_volumes(view: View) -> str:
     volumes = [
         f"{volume.name} (UID {volume.uid}) of PVC {view.desired.pvc_name(volume.member_id)}"
         for volume in view.observed.unclaimed_volumes or ()
-        if volume.was_used and volume.uid not in view.desired.spec.bootstrap.discard_volumes
+        if volume.retained and volume.uid not in view.desired.spec.bootstrap.discard_volumes
     ]
     if not volumes:
         return ""

@@ -375,14 +375,19 @@ def test_copies_that_have_the_labels_of_a_cluster_with_another_name_are_adopted(
     assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
 
 
-def test_unlabelled_copies_replace_all_volumes_of_an_existing_cluster() -> None:
-    env = copies("under a living cluster")
+def test_unlabelled_copies_replace_all_volumes_of_a_hibernated_cluster() -> None:
+    env = ready_cluster()
+    spec = env.objects[names.KIND, NAME]["spec"]
+    for field in ("hibernated", "paused"):
+        spec[field] = True
+        run(env)
+    disk(env, 2).last += 10
     for member_id in (1, 2, 3):
-        env.objects[PVC, f"data-{NAME}-{member_id}"]["metadata"] |= {
-            "labels": {},
-            "annotations": {},
-        }
+        key = PVC, f"data-{NAME}-{member_id}"
+        recreate(env, key)
+        env.objects[key]["metadata"] |= {"labels": {}, "annotations": {}}
 
+    del spec["hibernated"], spec["paused"]
     run(env)
 
     assert (READY, [2, 4, 5]) == (conditions(env)["Ready"], voters(env))
@@ -425,10 +430,10 @@ def test_second_copy_from_the_same_snapshots_takes_its_own_base_backup() -> None
     assert 2 == sum(kind == "FaunaBackup" for kind, _ in second.objects)
 
 
-def persistent_volume(env: RestoreEnvironment, **claim: str) -> str:
+def persistent_volume(env: RestoreEnvironment, policy: str = "Retain", **claim: str) -> str:
     """Create a PersistentVolume that is reserved for the PVC of member 1, and return its UID."""
     reference = {"namespace": NAMESPACE, "name": f"data-{NAME}-1", **claim}
-    spec = {"claimRef": reference, "persistentVolumeReclaimPolicy": "Retain"}
+    spec = {"claimRef": reference, "persistentVolumeReclaimPolicy": policy}
     stored = env.put({"kind": "PersistentVolume", "metadata": {"name": "pv-1"}, "spec": spec})
     return str(stored["metadata"]["uid"])
 
@@ -459,9 +464,14 @@ def test_cluster_waits_for_the_volumes_that_outlived_its_namespace(
     assert (decision == "bind") == (cluster_id == status(env)["clusterID"])
 
 
-def test_static_volume_that_was_never_bound_does_not_delay_a_new_cluster() -> None:
+@pytest.mark.parametrize(
+    ("policy", "claim"), [("Retain", {}), ("Delete", {"uid": "gone"})], ids=["static", "deleted"]
+)
+def test_volume_that_retains_no_data_does_not_delay_a_new_cluster(
+    policy: str, claim: dict[str, str]
+) -> None:
     env = new_environment(replicas=1)
-    persistent_volume(env)
+    persistent_volume(env, policy, **claim)
 
     run(env)
 
