@@ -223,10 +223,7 @@ def test_random_frames_raise_no_exception_and_leak_nothing() -> None:
                 connection.close()
                 await asyncio.sleep(0)
                 release(database)
-            for _ in range(1000):  # the responses to invalid requests are delayed
-                if not server.state.streams.count:
-                    break
-                await asyncio.sleep(THROTTLE_S)
+            await asyncio.sleep(2 * THROTTLE_S)  # the responses to invalid requests are delayed
             assert 0 == server.state.streams.count
 
     asyncio.run(main())
