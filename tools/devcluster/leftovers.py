@@ -24,13 +24,15 @@ VOLATILE_SYSCTLS = (
 
 
 def assert_same(before: dict[str, list[str]]) -> None:
-    """Wait until the machine's state equals `before`, because the kernel cleans up
-    asynchronously.
+    """Wait until the machine's state equals `before`, because the kernel cleans up asynchronously.
+
+    A process that has ended since then is no leftover. It may be a pod of another test's cluster.
     """
 
     def differing() -> dict[str, set[str]]:
         now = traces()
         differences = {what: set(now[what]) ^ set(before[what]) for what in before}
+        differences["processes"] -= set(before["processes"])
         return {what: lines for what, lines in differences.items() if lines}
 
     deadline = time.monotonic() + GONE_SECONDS_MAX
