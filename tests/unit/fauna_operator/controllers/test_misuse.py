@@ -4,6 +4,7 @@ import asyncio
 import copy
 from base64 import b64encode
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 import msgspec
 import pytest
@@ -21,6 +22,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render import names
 from fauna_operator.render.restrictions import RESTRICTIONS
+from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.k8s import fake_cluster, fake_jobs, fake_restore
@@ -361,7 +363,6 @@ def test_restore_creates_nothing_that_is_forbidden(
         ({"gcs": {"bucket": "backups"}}, False),
         ({"azure": {"account": "shop", "container": "backups"}}, False),
         ({"s3": {"bucket": "backups", "region": "evil.test/"}}, False),
-        ({"s3": {"bucket": "backups", "prefix": "a?endpoint=http://evil.test#"}}, False),
         ({"s3": {"bucket": "backups", "endpoint": "http://s3.example.com"}}, False),
         ({"s3": {"bucket": "backups", "endpoint": "https://s3.example.com.evil.test"}}, False),
         ({"s3": {"bucket": "backups", "endpoint": "https://s3.example.com@evil.test"}}, False),
@@ -370,3 +371,10 @@ def test_restore_creates_nothing_that_is_forbidden(
 )
 def test_endpoint_patterns(storage: Object, allowed: bool) -> None:
     assert allowed == (not RESTRICTIONS.store_error(msgspec.convert(storage, BackupStore)))
+
+
+def test_prefix_cannot_set_the_endpoint() -> None:
+    storage = {"s3": {"bucket": "backups", "prefix": "a?endpoint=http://evil.test#"}}
+    url = urlsplit(store_access(storage, writes=False).arguments[0].removeprefix("--store="))
+    assert ("backups", "", "") == (url.netloc, url.query, url.fragment)
+    assert "/a?endpoint=http://evil.test#" == unquote(url.path)
