@@ -16,6 +16,7 @@ import logging
 import random
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 import msgspec
@@ -27,10 +28,10 @@ from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.root_secret_status import unconfirmed_members
-from fauna_operator.controllers.cluster.status import status
+from fauna_operator.controllers.cluster.status import UNOBSERVED, status, unobserved_status
 from fauna_operator.controllers.cluster.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import names
@@ -47,6 +48,7 @@ ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
 # A ResourceQuota counts a deleted pod until its controller has caught up. A pod that exceeds the
 # quota is therefore retried this often, for about 9 s, before it counts as rejected.
 QUOTA_RETRIES_MAX = 5
+FAILED_OBSERVATIONS_MAX = 6  # about 9 s of retries, after which the status becomes Unknown
 
 
 @dataclass(frozen=True)
@@ -90,6 +92,7 @@ class ClusterReconciler(Reconciler):
         self._uid = ""
         self._hibernated = False
         self._quota_retries = 0  # since a pod was last created
+        self._failed_observations = 0  # in a row
 
     def record_duration(self, seconds: float, error: str) -> None:
         """Record the duration and outcome of a reconcile in the metrics."""
@@ -115,9 +118,7 @@ class ClusterReconciler(Reconciler):
         if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
             self._hibernated, self._timers = desired.spec.hibernated, Timers()
         now = self._now()
-        rejections = await self._templates.rejections(desired, self._clock())
-        raw = await observe(self._kube, self._members, resource, desired, now=now)
-        raw = msgspec.structs.replace(raw, template_rejections=rejections)
+        raw = await self._observe(resource, desired, now)
         observed = self._timers.update(raw, self._clock())
         decision = plan(desired, observed, now)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
@@ -149,6 +150,24 @@ class ClusterReconciler(Reconciler):
                 ttl_s = IDLE_S - requeue_after_s
             self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
         return requeue_after_s
+
+    async def _observe(self, resource: Object, desired: Desired, now: float) -> Observed:
+        """Read the cluster's state. If that keeps failing, withdraw what the status claims."""
+        try:
+            rejections = await self._templates.rejections(desired, self._clock())
+            raw = await observe(self._kube, self._members, resource, desired, now=now)
+        except Exception:
+            self._failed_observations += 1
+            stored = resource.get("status") or {}
+            # Written only once, because the message may differ each time and a write wakes us.
+            is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
+            if is_due and self._last_error and stored.get("phase") != UNOBSERVED:
+                unknown = unobserved_status(stored, desired.generation, self._last_error, now)
+                with suppress(OperatorError):
+                    self._metrics.record_resource(await write_status(self._kube, resource, unknown))
+            raise
+        self._failed_observations = 0
+        return msgspec.structs.replace(raw, template_rejections=rejections)
 
     async def _perform(self, actor: Actor, action: Action, rule: str) -> None:
         creates_pod = isinstance(action, Create) and action.manifest["kind"] == "Pod"

@@ -21,7 +21,7 @@ from fauna_operator.controllers.cluster.operation import current_operation
 from fauna_operator.controllers.cluster.root_secret_status import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
-from fauna_operator.model.conditions import conditions
+from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
 from fauna_operator.render import template_hash
@@ -31,6 +31,7 @@ Status = dict[str, Any]
 
 # Conditions that the archive controller writes. They are copied unchanged.
 FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy"})
+UNOBSERVED = "Unobserved"
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
 WATERMARK_INTERVAL_LEADERLESS_S = 5.0
 
@@ -72,6 +73,23 @@ def status(
             *conditions(states, previous, desired.generation, now),
             *(dict(entry) for entry in previous if entry.get("type") in FOREIGN_CONDITIONS),
         ],
+    }
+
+
+def unobserved_status(previous: Status, generation: int, error: Blocked, now: float) -> Status:
+    """Return the status of a cluster that `error` keeps the operator from observing.
+
+    The fields other than the phase and the readiness conditions keep their last known values.
+    """
+    unknown = "Unknown", UNOBSERVED, f"the operator cannot observe the cluster: {error.message}"
+    states = {"Available": unknown, **readiness(unknown, stalled=False)}
+    entries = previous.get("conditions", ())
+    kept = [entry for entry in entries if entry["type"] not in (*states, "Stalled")]
+    return {
+        **previous,
+        "observedGeneration": generation,
+        "phase": UNOBSERVED,
+        "conditions": [*conditions(states, entries, generation, now), *kept],
     }
 
 

@@ -1,6 +1,7 @@
 """Tests of the cluster controller under interference from users, quotas and other programs."""
 
 import asyncio
+import copy
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked
+from fauna_operator.model.conditions import find_condition
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,
@@ -173,6 +175,33 @@ def test_unusual_quarantine_deadline_does_not_break_reconcile(retention: str) ->
 
     assert 3 == len(env.pods())
     assert 5 == len(pvcs(env))
+
+
+def test_status_becomes_unknown_while_the_cluster_cannot_be_observed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A few failed reads change nothing, and the status is written only once after more."""
+    env = ClusterEnvironment()
+    env.put(resource())
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
+
+    async def forbidden(kind: str, *_: object) -> list[Object]:
+        raise Refused(f"cannot list {kind}", code="403")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(env, "find", forbidden)
+        asyncio.run(run_reconciles(env, reconciler, 3))
+        assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+        asyncio.run(run_reconciles(env, reconciler, 3))
+        reported = copy.deepcopy(env.objects["FaunaCluster", NAME])
+        assert ("Unknown", "Unobserved") == conditions(env)["Ready"] == conditions(env)["Available"]
+        assert "cannot list" in find_condition(reported["status"], "Ready")["message"]
+        asyncio.run(run_reconciles(env, reconciler, 3))
+        assert reported == env.objects["FaunaCluster", NAME]
+
+    asyncio.run(converge(env, reconciler))
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
 def test_unrelated_service_with_same_name_is_not_overwritten() -> None:
