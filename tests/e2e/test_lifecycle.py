@@ -14,8 +14,10 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from support.e2e.backups import backup_env
+from support.e2e.injector import sidecar
 from support.e2e.sessions import connect
 from support.e2e.terminal import TIMEOUT_S, Terminal
+from support.e2e.topology import Topology
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -153,3 +155,37 @@ def test_three_members_are_replaced_restarted_and_hibernated(
     wait_for("the new member", lambda: list(session.pods()) == expected, seconds_max=TIMEOUT_S)
     installed.await_ready()
     session.check_and_write()
+
+
+def test_operations_recover_from_a_faulty_sidecar_and_a_tight_quota(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    limited = {"spec": {"containers": [{"name": "faunadb", "resources": {"limits": {"cpu": "1"}}}]}}
+    templates = {"member": limited}
+    with backup_env(
+        kubernetes, namespace, tmp_path, replicas=1, podTemplates=templates, **FAST
+    ) as env:
+        topology, session = Topology(env.database), Session(env.database, tmp_path)
+        topology.await_template()
+
+        never_ready = {**sidecar("agent"), "readinessProbe": {"tcpSocket": {"port": 1}}}
+        topology.edit(podTemplates={"all": {"spec": {"containers": [never_ready]}}})
+        session.await_condition("Ready", "SidecarNotReady in container agent")
+        topology.edit(podTemplates={"all": None})
+        topology.await_stable(1)
+
+        # The quota has room for the member's pod only once the old one no longer counts.
+        kubernetes.kubectl("create", "quota", "q", "-n", namespace, "--hard=limits.cpu=1")
+        quota = f"/api/v1/namespaces/{namespace}/resourcequotas/q"
+        topology.await_true("the quota", lambda: "used" in kubernetes.api.get(quota)["status"])
+        session.run(RESTART)
+        restarted = session.pods()
+        topology.edit(restartedAt=None)
+        topology.await_stable(1)
+        assert restarted == session.pods()
+
+        kubernetes.api.merge(quota, {"spec": {"hard": {"limits.cpu": "2"}}})
+        env.backup("first")
+        topology.await_true("the rejection", lambda: "limits.cpu" in str(env.status("first")))
+        topology.edit(podTemplates={"backup": limited})
+        assert "Completed" == env.await_phase("first", "Completed", "Failed")["phase"]
