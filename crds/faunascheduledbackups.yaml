@@ -127,9 +127,9 @@ spec:
                   enum: [Forbid, Replace]
                 retention:
                   description: >-
-                    Which old backups are deleted. The most recent completed backup, the most
-                    recent verified backup and any backup that a restore is reading are always
-                    kept.
+                    Which old backups are deleted. The most recent completed backup and the most
+                    recent verified backup of each cluster ID are always kept, and so is any
+                    backup that a restore is reading.
                   type: object
                   default: {}
                   properties:

@@ -69,4 +69,5 @@ def _parse_backup(item: Object) -> ScheduledBackup:
         verified_at=record.verified_at,
         deleting="deletionTimestamp" in metadata,
         progress=backup.progress,
+        cluster_id=record.cluster_id,
     )

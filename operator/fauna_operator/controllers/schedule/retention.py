@@ -2,6 +2,9 @@
 
 Only completed and failed backups are deleted. The newest completed backup, the newest verified
 backup and any backup that is being restored are always kept.
+
+Note: "newest" applies to each cluster ID. A cluster that is created again without its volumes is
+empty, and its backups must not displace the last backups of its predecessor.
 """
 
 from collections.abc import Iterable
@@ -33,6 +36,7 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
     verified_at: str = ""
     deleting: bool = False
     progress: str = ""  # the phase, followed by what an unfinished backup is waiting for
+    cluster_id: str = ""  # "" until the backup has started
 
     @property
     def active(self) -> bool:
@@ -50,8 +54,9 @@ def backups_to_delete(
     )
     completed = [backup for backup in newest_first if backup.phase == COMPLETED]
     failed = [backup for backup in newest_first if backup.phase == FAILED]
-    protected = {backup.name for backup in completed[:1]} | in_use
-    protected |= {backup.name for backup in [c for c in completed if c.verified_at][:1]}
+    newest = {backup.cluster_id: backup.name for backup in reversed(completed)}
+    verified = {each.cluster_id: each.name for each in reversed(completed) if each.verified_at}
+    protected = {*newest.values(), *verified.values(), *in_use}
     expired = [
         (backup, f"exceeds retention.keepLast of {retention.keep_last}")
         for backup in completed[retention.keep_last :]

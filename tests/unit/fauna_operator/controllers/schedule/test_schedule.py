@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -141,6 +142,20 @@ def test_retention_keeps_protected_backups(
         c for c in children if c.phase == "Failed" and not c.deleting and c.name not in deleted
     ]
     assert len(failed_left) <= failed + 1
+
+
+def test_backups_of_a_new_cluster_do_not_displace_the_last_ones_of_its_predecessor() -> None:
+    backups = [
+        msgspec.structs.replace(
+            child(number, "Completed", number == 1, False),
+            cluster_id="new" if number > 2 else "old",
+        )
+        for number in range(6)
+    ]
+
+    deleted = backups_to_delete(backups, Retention(1, "2h"), frozenset(), START + 20 * HOUR)
+
+    assert {"nightly-0", "nightly-3", "nightly-4"} == {backup.name for backup, _ in deleted}
 
 
 def child(number: int, phase: str, verified: bool, deleting: bool) -> ScheduledBackup:
