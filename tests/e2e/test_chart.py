@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +20,9 @@ from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM, KUBECONFORM, KUBERNETES_VERSION
 from devcluster.tools import ensure
+from fauna_operator.manager.leader_election import LeaseTimings
+from kind_test_helpers.faults import Faults
+from support.e2e.markers import local_provider_only
 from support.e2e.members import Members
 from support.e2e.releases import (
     CHART,
@@ -188,6 +192,32 @@ def test_standby_operator_is_idle_until_failover(release: Release) -> None:
     wait_for("the new leader to watch", lambda: watches(release, successor), seconds_max=TIMEOUT_S)
     others = {pod for pod in release.pods() if pod != successor}
     assert not {pod for pod in others if watches(release, pod)}
+
+
+@pytest.mark.extended
+@local_provider_only
+def test_starved_operator_keeps_its_lease_without_restarting(release: Release) -> None:
+    """The only replica gets no CPU for three times the duration of its Lease."""
+    cluster, namespace = release.cluster, release.namespace
+    cluster.kubectl("scale", "deployment", "--all", "--replicas=1", "-n", namespace)
+    names = ("get", "pods", "-n", namespace, "-o", "name")
+    wait_for("one pod", lambda: len(cluster.kubectl(*names).split()) == 1, seconds_max=TIMEOUT_S)
+    [pod] = release.pods()
+    await_metric(release, pod, "fauna_operator_leader", 1.0)
+    renewals = set[str]()
+
+    def has_renewed_repeatedly() -> bool:
+        [lease] = cluster.api.items(f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases")
+        renewals.add(lease["spec"]["renewTime"])
+        return len(renewals) > 3
+
+    with Faults.of(cluster).stopped(namespace, pod):
+        time.sleep(3 * LeaseTimings().lease_s)
+
+    wait_for("the Lease to be renewed", has_renewed_repeatedly, seconds_max=TIMEOUT_S)
+    assert 1.0 == release.scrape(pod)["fauna_operator_leader"]
+    status = cluster.api.get(f"/api/v1/namespaces/{namespace}/pods/{pod}")["status"]
+    assert [0] == [container["restartCount"] for container in status["containerStatuses"]]
 
 
 def watches(release: Release, pod: str) -> bool:
