@@ -28,7 +28,7 @@ sys.path[:0] = [str(TREE / "tests"), str(TREE / "database")]
 from faunadb.disk.lmdb_engine import LmdbEngine  # noqa: E402 - --tree sets the path
 from faunadb.fql.auth.credentials import decode_secret  # noqa: E402
 from faunadb.node.query.metered_reader import MeteredReader  # noqa: E402
-from faunadb.node.query.request import Caller, Query  # noqa: E402
+from faunadb.node.requests import Caller, Query  # noqa: E402
 from support.fql.engine_store import EngineStore  # noqa: E402
 from support.store import StoreHarness  # noqa: E402
 

@@ -25,7 +25,7 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.ports import PingScope
 from faunadb.api.transport.server import HttpServer
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Query, Reply
+from faunadb.node.requests import Query, Reply
 
 BODY = b'{"query":{"fql":["Person.byId(",{"value":"101"},")"]},"arguments":{}}'
 RESPONSE = QueryResponse(200, b'{"@int":"42"}', "", 1_700_000_000_000_000, 1)

@@ -30,7 +30,7 @@ from faunadb.disk.ports import DATA_NAME
 from faunadb.model.schema import ROOT, CollectionDefinition
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.metadata import metadata_pair, read_metadata
+from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 from faunadb.store.schema import SchemaCache
 
 if TYPE_CHECKING:

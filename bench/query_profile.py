@@ -31,9 +31,9 @@ sys.path[:0] = [str(TREE / "tests"), str(TREE / "database")]
 
 from faunadb.api.auth.header import Authenticator  # noqa: E402 - --tree sets the path
 from faunadb.api.auth.jwks import KeySets  # noqa: E402
+from faunadb.api.endpoints.streams import Streams  # noqa: E402
 from faunadb.api.limits import Limits  # noqa: E402
 from faunadb.api.routes import Routes  # noqa: E402
-from faunadb.api.streams import Streams  # noqa: E402
 from faunadb.api.transport.http1 import Http1  # noqa: E402
 from faunadb.api.transport.intake import Intake  # noqa: E402
 from faunadb.api.transport.server import HttpServer  # noqa: E402, F401 - import as the server does

@@ -20,12 +20,12 @@ from faunadb.model.codec import Transaction, encode_payload
 from faunadb.model.schema import CollectionDefinition, Document, Schema, SystemCollection
 from faunadb.model.values import Fields, Value
 from faunadb.state_machine import DATA, StateMachine
-from faunadb.store.effects import seal
-from faunadb.store.index_entries import Compute
+from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ids import IdSource
-from faunadb.store.overlay import Overlay
+from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import seal
 
 BATCH = 64
 ROUNDS = 5

@@ -1,6 +1,6 @@
 // The bundler of the web console. Usage: node bundle.js FOLDER
 //
-// It writes the files that faunadb/api/console.py serves, each with a compressed copy.
+// It writes the files that faunadb/api/endpoints/console.py serves, each with a compressed copy.
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";

@@ -4,7 +4,7 @@ A limit on the number of entries bounds nothing if one entry can take megabytes.
 cache therefore estimates the memory of each entry, and the estimate must not be too low.
 
 Functions of client-supplied text use `memoized`. They share one cache, `MEMO`, which the process
-sizes at startup (`server/memory.py`).
+sizes at startup (`server/process/memory.py`).
 
 Note: `MEMO` is not locked. A process evaluates queries on one thread only.
 """

@@ -34,7 +34,11 @@ from faunadb.model.codec import (
     decode_payload,
     transactions_in,
 )
-from faunadb.store.idempotency import (
+from faunadb.store.catalog.usage import count_pairs, updated_counters
+from faunadb.store.history.mvcc_gc import removed_pairs
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
+from faunadb.store.replicated.idempotency import (
     EVICTION_SLACK_US,
     REQUEST_HORIZON_US,
     expired_requests,
@@ -43,11 +47,12 @@ from faunadb.store.idempotency import (
     request_pairs,
     split_request_key,
 )
-from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
-from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, read_metadata
-from faunadb.store.mvcc_gc import removed_pairs
-from faunadb.store.usage import count_pairs, updated_counters
+from faunadb.store.replicated.metadata import (
+    StateMetadata,
+    lease_worker,
+    metadata_pair,
+    read_metadata,
+)
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.

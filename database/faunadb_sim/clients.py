@@ -15,7 +15,7 @@ import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.requests import Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation

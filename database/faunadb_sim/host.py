@@ -28,10 +28,10 @@ from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
-from faunadb.node.applied_state import AppliedState
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
+from faunadb.node.state.applied import AppliedState
 from faunadb.ports import Identity
 from faunadb.raft.core import Core, force_new_cluster, restore
 from faunadb.raft.entries import (

@@ -28,7 +28,7 @@ import msgspec
 from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history

@@ -24,8 +24,8 @@ from faunadb.ports import Files, Verdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
-from faunadb.server.compactor import Pause, Step
-from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
+from faunadb.server.storage.compactor import Pause, Step
+from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network

@@ -11,14 +11,14 @@ from faunadb.disk.ports import Engine
 from faunadb.errors import DeadlineExceeded, FaunaError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
 from faunadb.model.codec import QueryResponse
-from faunadb.node.leader import Evaluated
+from faunadb.node.leader.leader import Evaluated
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.request import Query
 from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import Query
 from faunadb.ports import Clock
-from faunadb.store.effects import Effects
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
+from faunadb.store.writes.effects import Effects
 from faunadb_sim.log import Later
 from faunadb_sim.scheduler import US_PER_MS, Scheduler
 

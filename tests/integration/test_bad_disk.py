@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.server.exit_codes import IO_ERROR
+from faunadb.server.process.exit_codes import IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, failing, slow
 from support.process.cluster import (
     CONNECTION_ERRORS,

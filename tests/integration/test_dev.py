@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from faunadb.cli.demo import EXAMPLES, load_demo
-from faunadb.server.exit_codes import IO_ERROR, USAGE
+from faunadb.server.process.exit_codes import IO_ERROR, USAGE
 from support.process.cluster import SECRET, TIMEOUT_S, run_program, wait_until
 from support.process.dev_server import DevServer, dev_server, free_listen_address
 

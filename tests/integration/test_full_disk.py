@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.disk.space import MIB
-from faunadb.server.exit_codes import IO_ERROR
+from faunadb.server.process.exit_codes import IO_ERROR
 from support.e2e.workload import Workload
 from support.process.cluster import (
     CONNECTION_ERRORS,

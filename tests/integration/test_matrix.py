@@ -18,7 +18,7 @@ from random import Random
 
 import pytest
 
-from faunadb.server.exit_codes import IO_ERROR
+from faunadb.server.process.exit_codes import IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
 from support.process.cluster import Cluster, MemberProcess, cluster

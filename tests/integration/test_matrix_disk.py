@@ -22,7 +22,7 @@ from random import Random
 import pytest
 
 from faunadb.disk.boot_id import SHARED_MEMORY, Boot, current_boot
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until

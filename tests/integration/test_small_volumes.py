@@ -28,7 +28,7 @@ PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on 
 # A member whose compactions last long enough to be observed.
 SLOW_COMPACTION = f"""
 import runpy
-from faunadb.server import snapshot_manager
+from faunadb.server.storage import snapshot_manager
 snapshot_manager.OLD_STATE_GRACE_S *= 6
 runpy.run_path({short_history.__file__!r}, run_name="__main__")
 """

@@ -17,7 +17,7 @@ import pytest
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Malformed, TooManyPending
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.pool import WorkerPool, worker_cpus
 from faunadb.node.workers.protocol import (
@@ -31,9 +31,9 @@ from faunadb.node.workers.protocol import (
     split_result,
 )
 from faunadb.node.workers.scheduler import JOBS_WAITING_MAX
-from faunadb.server.system import SystemClock
-from faunadb.store.effects import Effects, ReadSet
-from faunadb.store.index_entries import DeferredKey
+from faunadb.server.process.system import SystemClock
+from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.writes.effects import Effects, ReadSet
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until

@@ -60,14 +60,14 @@ MUTATIONS = (
     ),
     Mutation(
         name="cached caller outlives its key",
-        file="store/saved_view.py",
+        file="store/writes/saved_view.py",
         old="if reader.first(prefix + suffix, end) != found:",
         new="if False:",
         test=f"{CALLERS}::test_key_is_revoked_at_tip_and_in_applied_state",
     ),
     Mutation(
         name="cached caller adds nothing to the read set",
-        file="store/buffer.py",
+        file="store/writes/buffer.py",
         old="        self._points |= saved.points\n",
         new="",
         test=f"{CALLERS}::test_write_of_cached_caller_in_worker_conflicts_with_revocation",

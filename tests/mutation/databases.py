@@ -2,30 +2,30 @@
 
 from mutation.model import Mutation
 
-STORE = "tests/unit/faunadb/store/test_databases.py"
+STORE = "tests/unit/faunadb/store/catalog/test_databases.py"
 SCENARIOS = "tests/unit/faunadb/fql/test_databases.py"
 
 MUTATIONS = (
     Mutation(
         name="child database remains reachable after its parent is deleted",
-        file="store/databases.py",
+        file="store/catalog/databases.py",
         old="return known if len(known) == len(found) else None",
         new="return known or None",
         test=f"{STORE}::test_deleting_database_makes_descendants_unreachable_immediately",
     ),
     Mutation(
         name="deleted database is garbage-collected while a query reads it",
-        file="store/mvcc_gc.py",
+        file="store/history/mvcc_gc.py",
         old="deleted_us is not None and deleted_us <= oldest_readable_us",
         new="deleted_us is not None",
         test=f"{STORE}::test_deleted_database_is_collected_after_retention_period",
     ),
     Mutation(
         name="dropped collection is garbage-collected while a query reads it",
-        file="store/mvcc_gc.py",
+        file="store/history/mvcc_gc.py",
         old=" or self._owner(reader, key, oldest_readable_us)",
         new="",
-        test="tests/unit/faunadb/store/test_mvcc_gc.py"
+        test="tests/unit/faunadb/store/history/test_mvcc_gc.py"
         "::test_query_started_before_drop_can_read_collection_and_index",
     ),
     Mutation(
@@ -37,7 +37,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="parent schema change conflicts with a write in a child database",
-        file="store/buffer.py",
+        file="store/writes/buffer.py",
         old="        self._points.discard(keys.schema_prefix(self.scope))\n",
         new="",
         test=f"{STORE}::test_query_conflicts_only_with_its_database_and_ancestor_definitions",

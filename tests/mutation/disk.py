@@ -234,7 +234,7 @@ MUTATIONS = (
         file="disk/live_state.py",
         old="        copy.mirror(recorder.changes)",
         new="        pass",
-        test="tests/unit/faunadb/server/test_compactor.py"
+        test="tests/unit/faunadb/server/storage/test_compactor.py"
         "::test_copy_includes_the_writes_made_during_it",
     ),
     Mutation(
@@ -269,10 +269,10 @@ MUTATIONS = (
     ),
     Mutation(
         name="corrupt snapshot is offered again",
-        file="server/snapshot_transport.py",
+        file="server/storage/snapshot_transport.py",
         old="            self._snapshots.discard(self._snapshot)\n",
         new="",
-        test="tests/unit/faunadb/server/test_snapshot_transport.py::"
+        test="tests/unit/faunadb/server/storage/test_snapshot_transport.py::"
         "test_snapshot_found_corrupt_while_sending_is_discarded[flipped bit]",
     ),
     Mutation(

@@ -58,14 +58,14 @@ MUTATIONS = (
     ),
     Mutation(
         name="update skips an index although the TTL changes",
-        file="store/index_entries.py",
+        file="store/indexes/entries.py",
         old=" or old.ttl != new.ttl:",
         new=":",
         test=RANDOM,
     ),
     Mutation(
         name="update skips the check of a unique constraint",
-        file="store/index_entries.py",
+        file="store/indexes/entries.py",
         old="            or index.unique\n",
         new="",
         test=f"{TESTS}::test_update_back_to_stored_value_checks_unique_constraint",

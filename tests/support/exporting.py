@@ -9,13 +9,18 @@ from typing import Any
 
 import httpx
 
-from faunadb.api.exports import PAGE_PATH, START_PATH, ExportResponses, parse_export_request
+from faunadb.api.endpoints.exports import (
+    PAGE_PATH,
+    START_PATH,
+    ExportResponses,
+    parse_export_request,
+)
 from faunadb.api.responses import Response, protocol_error
 from faunadb.backup.object_store import FolderObjectStore
 from faunadb.cli.connection import ENDPOINT_DEFAULT
 from faunadb.cli.export import writer
 from faunadb.cli.export.source import ExportSource
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import InProcess
 

@@ -21,10 +21,9 @@ from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
-from faunadb.node.query.feed_request import FeedRequest, OpenedStream
-from faunadb.node.query.request import Caller, Cancel, Outcome, Query, Reply
-from faunadb.node.query.subscriptions import Subscriber, Subscriptions
-from faunadb.store.changes import ORDINAL_MAX, KeyRange, collection_key_range
+from faunadb.node.requests import Caller, Cancel, FeedRequest, OpenedStream, Outcome, Query, Reply
+from faunadb.node.state.subscriptions import Subscriber, Subscriptions
+from faunadb.store.history.changes import ORDINAL_MAX, KeyRange, collection_key_range
 from faunadb.store.keyspace.keys import document_prefix, suffix
 
 WATCHED = collection_key_range(0, 1024)

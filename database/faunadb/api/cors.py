@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 import msgspec
 
+from faunadb.api.endpoints.streams import StreamingResponse
 from faunadb.api.responses import Headers, Response, protocol_error
-from faunadb.api.streams import StreamingResponse
 
 ALLOWED_HEADERS = (
     "accept-encoding", "authorization", "content-type", "x-driver-env", "x-faunadb-api-version",

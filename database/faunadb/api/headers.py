@@ -14,7 +14,7 @@ import msgspec
 from faunadb.errors import InvalidRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import RequestId
-from faunadb.node.query.request import ATTEMPTS_DEFAULT
+from faunadb.node.requests import ATTEMPTS_DEFAULT
 
 TIMEOUT_MS_DEFAULT = 120_000
 TIMEOUT_MS_MAX = 600_000

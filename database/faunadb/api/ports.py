@@ -30,10 +30,10 @@ from faunadb.node.admin.models import (
     RootSecretSet,
     TransferLeaderRequest,
 )
-from faunadb.node.query.request import Caller, Cancel, Query, Reply
-from faunadb.node.query.subscriptions import Subscriber
+from faunadb.node.requests import Caller, Cancel, Query, Reply
+from faunadb.node.state.subscriptions import Subscriber
 from faunadb.node.tenants.tenant import TenantPath
-from faunadb.store.changes import KeyRange
+from faunadb.store.history.changes import KeyRange
 
 PingScope = Literal["node", "read", "write", "all"]
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import msgspec
 
 from faunadb.histogram import Histogram
-from faunadb.node.query.request import Caller, Outcome
+from faunadb.node.requests import Caller, Outcome
 
 
 class SlowQuery(msgspec.Struct, frozen=True):

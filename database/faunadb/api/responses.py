@@ -22,7 +22,7 @@ from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.fql.wire.request_body import InvalidTemplateValue
 from faunadb.fql.wire.tagged import Format, encode_error
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
 
 Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("content-type", "application/json;charset=utf-8")

@@ -21,27 +21,32 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
 from faunadb.api.auth.jwt import KeyProvider
-from faunadb.api.console import Console, is_console_path
 from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
-from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
-from faunadb.api.exports import PAGE_PATH, START_PATH, ExportResponses, parse_export_request
-from faunadb.api.feeds import feed_query, feed_response, stream_query
-from faunadb.api.headers import TIMEOUT_MS_DEFAULT, Options, read_feed_options, read_options
-from faunadb.api.imports import ImportResponses
-from faunadb.api.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
-from faunadb.api.limits import Limits
-from faunadb.api.ports import Audit, Database, PingScope, no_audit
-from faunadb.api.query_statistics import QueryStatistics, SlowQuery
-from faunadb.api.responses import Response, error_response, protocol_error, query_response
-from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
-from faunadb.api.schema import (
+from faunadb.api.endpoints.console import Console, is_console_path
+from faunadb.api.endpoints.environment import ENVIRONMENT_REQUEST, environment_response
+from faunadb.api.endpoints.exports import (
+    PAGE_PATH,
+    START_PATH,
+    ExportResponses,
+    parse_export_request,
+)
+from faunadb.api.endpoints.feeds import feed_query, feed_response, stream_query
+from faunadb.api.endpoints.imports import ImportResponses
+from faunadb.api.endpoints.legacy import UNSUPPORTED_RESPONSES, is_probe, probe_response
+from faunadb.api.endpoints.schema import PREFIX as SCHEMA_PREFIX
+from faunadb.api.endpoints.schema import (
     SchemaRequestError,
     parse_schema_request,
     schema_error_response,
     schema_response,
     wants_colors,
 )
-from faunadb.api.streams import StreamingResponse, Streams
+from faunadb.api.endpoints.streams import StreamingResponse, Streams
+from faunadb.api.headers import TIMEOUT_MS_DEFAULT, Options, read_feed_options, read_options
+from faunadb.api.limits import Limits
+from faunadb.api.ports import Audit, Database, PingScope, no_audit
+from faunadb.api.query_statistics import QueryStatistics, SlowQuery
+from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.runtime.state import SERVER_ROLES
@@ -49,7 +54,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClusterStatus
-from faunadb.node.query.request import Caller, Cancel, Outcome, Query
+from faunadb.node.requests import Caller, Cancel, Outcome, Query
 from faunadb.node.tenants.tenant import TenantPath
 
 _METHODS = {

@@ -54,7 +54,7 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
-from faunadb.store.metadata import StateMetadata
+from faunadb.store.replicated.metadata import StateMetadata
 
 Verify = Literal["none", "checksum", "restore"]
 

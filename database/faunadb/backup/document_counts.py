@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from faunadb.model.schema import USER_COLLECTION_MIN
-from faunadb.store.databases import all_databases
+from faunadb.store.catalog.databases import all_databases
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import load_schema, schema_version

@@ -51,7 +51,7 @@ from faunadb.model.codec import (
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ports import KeyValue
-from faunadb.store.metadata import metadata_pair
+from faunadb.store.replicated.metadata import metadata_pair
 
 BATCH_ENTRIES = 1000  # entries applied per write transaction
 # How far a timestamp can be ahead of real time: the allowance for clients plus the ceiling's

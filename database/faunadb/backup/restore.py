@@ -59,7 +59,7 @@ from faunadb.raft.events import Token, Write
 from faunadb.state_machine import StateHash, check_feature_level
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.metadata import StateMetadata, metadata_pair
+from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
 _MAGIC_OPTIONS, _MAGIC_RESULT = b"FaunaRSO", b"FaunaRSD"

@@ -10,7 +10,7 @@
     shell                      run queries                 shell/, connection.py
     inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
-The exit codes are defined in `server/exit_codes.py`.
+The exit codes are defined in `server/process/exit_codes.py`.
 
 Note: the kernel discards a signal that PID 1 does not handle. In a container, SIGTERM therefore
 gets its default effect here, before the slow imports. A command may install its own handler later.

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import click
 
 from faunadb.net.tls import client_context, with_port
-from faunadb.server.exit_codes import IO_ERROR, fail
+from faunadb.server.process.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
 REDIRECTS_MAX = 3  # more redirects mean that the members disagree about the leader

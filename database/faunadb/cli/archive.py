@@ -25,8 +25,8 @@ from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.net.http_listener import HttpLimits, HttpListener
-from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, primary_exception
-from faunadb.server.log import Logger
+from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
+from faunadb.server.process.log import Logger
 from faunadb.server.settings import Address
 
 FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period

@@ -54,9 +54,9 @@ from faunadb.cli.catalog_output import catalog_json, catalog_lines
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
-from faunadb.server.log import Logger
-from faunadb.server.system import SystemRandom
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
+from faunadb.server.process.log import Logger
+from faunadb.server.process.system import SystemRandom
 
 LATEST = "latest"
 NAME_ERRORS = ("no_match", "ambiguous_cluster")

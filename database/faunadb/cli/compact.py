@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from faunadb.cli.admin import call, endpoint_options, leader_status, member_endpoint
-from faunadb.server.exit_codes import fail
+from faunadb.server.process.exit_codes import fail
 
 POLL_S = 0.25
 PROGRESS_EVERY_S = 2.0

@@ -41,7 +41,7 @@ from faunadb.disk.identity import NAME as IDENTITY_NAME
 from faunadb.net.tls import client_context
 from faunadb.raft.entries import MemberId
 from faunadb.server.dev import MEMBERS_FILE
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail
 from faunadb.server.settings import Address, MemberSettings
 
 POLL_S = 0.25

@@ -18,7 +18,7 @@ from faunadb.cli.export.command import export
 from faunadb.cli.importer.command import import_
 from faunadb.cli.shell.command import shell
 from faunadb.errors import Corrupt, Unavailable
-from faunadb.server.exit_codes import (
+from faunadb.server.process.exit_codes import (
     IDENTITY_OR_CORRUPTION,
     IO_ERROR,
     USAGE,
@@ -26,7 +26,7 @@ from faunadb.server.exit_codes import (
     finish,
     primary_exception,
 )
-from faunadb.server.log import LEVELS, Logger
+from faunadb.server.process.log import LEVELS, Logger
 from faunadb.server.settings import Address, Tuning
 
 if not __debug__:
@@ -207,7 +207,7 @@ def dev(
 @click.argument("settings")
 def dev_member(parent: int, settings: str) -> None:
     """Run one member for `faunadb dev --members`. Do not run this command by hand."""
-    from faunadb.server.system import die_with_parent  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.process.system import die_with_parent  # noqa: PLC0415 - keeps --help fast
 
     die_with_parent(parent)
     from faunadb.cli.dev_cluster import decode_settings  # noqa: PLC0415 - keeps --help fast

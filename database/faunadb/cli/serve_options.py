@@ -6,7 +6,7 @@ from dataclasses import fields
 from typing import Any
 
 from faunadb.raft.entries import MemberId
-from faunadb.server.exit_codes import USAGE, fail
+from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.settings import MemberSettings, RecoverSingle, Tuning
 
 

@@ -15,7 +15,7 @@ from typing import TypeVar, TypeVarTuple
 from faunadb.errors import TooManyPending
 from faunadb.histogram import Histogram, RecentMaximum
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.query.request import Cancel, Query, Reply
+from faunadb.node.requests import Cancel, Query, Reply
 from faunadb.ports import Clock
 from faunadb.raft.entries import MemberId
 from faunadb.raft.events import Token

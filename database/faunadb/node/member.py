@@ -23,12 +23,11 @@ from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk, append_cost
 from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.cluster.peer_health import choose_successor
-from faunadb.node.cluster.pending_reads import PendingReads
 from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
-from faunadb.node.leader import Leader, Tip
-from faunadb.node.query.request import Caller, Cancel, Outcome, Query, Reply
+from faunadb.node.leader.leader import Leader, Tip
+from faunadb.node.requests import Caller, Cancel, Outcome, Query, Reply
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.forwarded_writes import ForwardedWrites
 from faunadb.node.routing.messages import (
@@ -55,6 +54,7 @@ from faunadb.node.routing.messages import (
 from faunadb.node.routing.reply_queue import ReplyQueue
 from faunadb.node.routing.router import NotLeader, Read, Router, Write, tenant_path
 from faunadb.node.run_queue import RunQueue
+from faunadb.node.state.pending_reads import PendingReads
 from faunadb.node.tenants.admission import Admission
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
@@ -94,7 +94,7 @@ TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in abo
 
 
 class State(Protocol):
-    """The applied state and query evaluation on it. Implemented in `node/applied_state.py`."""
+    """The applied state and query evaluation on it. Implemented in `node/state/applied.py`."""
 
     @property
     def applied(self) -> Index: ...
@@ -207,7 +207,7 @@ class State(Protocol):
 
 
 class SnapshotService(LocalDisk, Protocol):
-    """Creates, sends and installs snapshots. Implemented in `server/snapshot_manager.py`."""
+    """Creates, sends and installs snapshots. See `server/storage/snapshot_manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 

@@ -20,9 +20,9 @@ from faunadb.node.admin.models import (
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
-from faunadb.server.log_stream import open_log_stream
 from faunadb.server.metrics import render_metrics
 from faunadb.server.root_secrets import RootSecrets
+from faunadb.server.storage.wal_stream import open_log_stream
 
 
 class AdminService(MemberAdmin):

@@ -46,9 +46,9 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import Token, Write
 from faunadb.raft.state import Restored
-from faunadb.server.log import Logger
+from faunadb.server.process.log import Logger
+from faunadb.server.process.system import SystemRandom
 from faunadb.server.settings import MemberSettings
-from faunadb.server.system import SystemRandom
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import Reader
 

@@ -17,7 +17,7 @@ from faunadb.raft.entries import MemberId, SnapshotMeta
 from faunadb.raft.state import Restored
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.runtime import RunningMember
-from faunadb.server.snapshot_transport import OutgoingSnapshot
+from faunadb.server.storage.snapshot_transport import OutgoingSnapshot
 
 
 class MemberContext:

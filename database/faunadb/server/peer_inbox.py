@@ -12,10 +12,10 @@ from faunadb.net.frames import Rejection, RejectReason
 from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, Term
 from faunadb.raft.messages import InstallSnapshot, Message
-from faunadb.server.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
 from faunadb.server.context import MemberContext
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, halt
-from faunadb.server.log import Logger
+from faunadb.server.monitoring.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, halt
+from faunadb.server.process.log import Logger
 
 
 class PeerInbox:

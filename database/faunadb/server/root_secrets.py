@@ -38,7 +38,7 @@ from faunadb.disk.marker_files import (
 from faunadb.errors import Malformed
 from faunadb.node.admin.models import AdminError, RootSecret, RootSecretSet, RootSecretsReport
 from faunadb.ports import Files
-from faunadb.server.log import Logger
+from faunadb.server.process.log import Logger
 
 GENERATION_FILE = "ROOT_GENERATION"
 RELOAD_INTERVAL_S = 1.0

@@ -28,32 +28,32 @@ from faunadb.errors import Corrupt, TooManyPending
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.net.tls import with_port
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
-from faunadb.node.applied_state import AppliedState
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.request import Caller, Cancel, Query, Reply
-from faunadb.node.query.subscriptions import Subscriber
+from faunadb.node.requests import Caller, Cancel, Query, Reply
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.state.subscriptions import Subscriber
 from faunadb.node.tenants.tenant import UNVERIFIED, TenantPath
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
-from faunadb.server.audit_log import AuditWriter
 from faunadb.server.bootstrap import DirectoryOpener
-from faunadb.server.cluster_status import StatusCollector
-from faunadb.server.collation_check import CollationCheck
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
-from faunadb.server.log import InternalErrorLog, Logger
-from faunadb.server.log_reader_thread import LogReaderThread
-from faunadb.server.memory import cache_bytes_max, configure_collector, worker_limits
+from faunadb.server.monitoring.audit_log import AuditWriter
+from faunadb.server.monitoring.cluster_status import StatusCollector
+from faunadb.server.monitoring.collation_check import CollationCheck
+from faunadb.server.monitoring.slow_queries import SlowQueryLog
+from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
+from faunadb.server.process.log import InternalErrorLog, Logger
+from faunadb.server.process.memory import cache_bytes_max, configure_collector, worker_limits
+from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
-from faunadb.server.slow_queries import SlowQueryLog
-from faunadb.server.snapshot_manager import SnapshotManager, Transfer
-from faunadb.server.system import SystemClock, SystemRandom
+from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
+from faunadb.server.storage.wal_reader import LogReaderThread
 from faunadb.server.time_keeper import TimeKeeper
-from faunadb.store.changes import KeyRange
+from faunadb.store.history.changes import KeyRange
 from faunadb.store.keyspace.ports import KeyValue
 
 TRANSFER_TIMEOUT_S = 1.0

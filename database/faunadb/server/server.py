@@ -34,21 +34,21 @@ from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener, describe
 from faunadb.server.context import MemberContext
-from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.drainer import Drainer
-from faunadb.server.exit_codes import IO_ERROR, USAGE, fail
-from faunadb.server.log import Logger, log_disk_changes, log_raft_changes, log_stalls
-from faunadb.server.memory import (
+from faunadb.server.peer_inbox import PeerInbox
+from faunadb.server.process.descriptors import claim_descriptors
+from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
+from faunadb.server.process.log import Logger, log_disk_changes, log_raft_changes, log_stalls
+from faunadb.server.process.memory import (
     configure_malloc,
     encrypted_connections_max,
     trim_heap_periodically,
     unsent_bytes_max,
 )
-from faunadb.server.peer_inbox import PeerInbox
 from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets, read_root_secrets
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import MemberSettings
-from faunadb.server.snapshot_transport import IncomingSnapshots
+from faunadb.server.storage.snapshot_transport import IncomingSnapshots
 
 POLL_S = 0.01
 CERTIFICATE_RELOAD_INTERVAL_S = 2.0

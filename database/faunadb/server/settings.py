@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from faunadb.raft.entries import MemberId
-from faunadb.server.log import Level
+from faunadb.server.process.log import Level
 
 CLIENT_PORT, ADMIN_PORT, PEER_PORT = 8443, 8444, 7500
 

@@ -19,7 +19,7 @@ from faunadb.errors import Malformed
 from faunadb.node.cluster.clock import CLOCK_SKEW_MAX_US
 from faunadb.node.cluster.steady_time import STEP_MAX_US, SteadyTime
 from faunadb.ports import Clock, Files
-from faunadb.server.log import Level, Logger
+from faunadb.server.process.log import Level, Logger
 
 CLOCK_FILE = "CLOCK"
 POLL_INTERVAL_S = 0.2

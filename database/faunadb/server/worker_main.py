@@ -46,9 +46,9 @@ from faunadb.node.workers.protocol import (
     encode_frame,
     split_result,
 )
-from faunadb.server.log import InternalErrorLog, Logger
-from faunadb.server.memory import configure_collector, worker_limits
-from faunadb.server.system import SystemClock, SystemRandom, die_with_parent
+from faunadb.server.process.log import InternalErrorLog, Logger
+from faunadb.server.process.memory import configure_collector, worker_limits
+from faunadb.server.process.system import SystemClock, SystemRandom, die_with_parent
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf

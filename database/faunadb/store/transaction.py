@@ -28,19 +28,14 @@ from faunadb.model.schema import (
     Schema,
 )
 from faunadb.model.values import Fields, Time, Value, resolved
-from faunadb.store.buffer import Buffer
-from faunadb.store.catalog import CatalogWriter
-from faunadb.store.catalog_writes import (
+from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
+from faunadb.store.catalog.definitions import (
     bump_schema_version,
 )
-from faunadb.store.constraints import check_unique
-from faunadb.store.databases import NUMBER_MAX, path_definitions
-from faunadb.store.document_writes import WrittenDocument, encode_document
+from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.documents import as_staged, decode_document, decode_version
-from faunadb.store.effects import Effects, ReadSet
-from faunadb.store.freeing_writes import only_frees_space
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
-from faunadb.store.index_entries import (
+from faunadb.store.indexes.entries import (
     Compute,
     Entry,
     IndexContext,
@@ -48,15 +43,20 @@ from faunadb.store.index_entries import (
     check_collation,
     compute_entries,
 )
-from faunadb.store.index_history import historical_entries
+from faunadb.store.indexes.history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.rows import DocumentRows, IndexRows
-from faunadb.store.saved_view import SavedView, look_up
 from faunadb.store.schema import load_schema, schema_version
+from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.constraints import check_unique
+from faunadb.store.writes.document_writes import WrittenDocument, encode_document
+from faunadb.store.writes.effects import Effects, ReadSet
+from faunadb.store.writes.freeing_writes import only_frees_space
+from faunadb.store.writes.saved_view import SavedView, look_up
 
 # About 400 days, chosen so that the hour, minute and second differ too.
 TIME_PROBE_OFFSET_US = 34_587_197_123_457

@@ -21,7 +21,7 @@ import msgspec
 import zstandard
 
 from fauna_client import responses as client_responses
-from faunadb.api.feeds import feed_query, stream_query
+from faunadb.api.endpoints.feeds import feed_query, stream_query
 from faunadb.api.headers import Options
 from faunadb.backup import archive_format, manifest
 from faunadb.backup.manifest import Part
@@ -44,7 +44,7 @@ from faunadb.model.values import Fields, Time
 from faunadb.net import frames as net
 from faunadb.node.admin.models import InitRequest, MembershipRequest
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from faunadb.node.routing import error_codec
 from faunadb.node.routing import messages as routing_messages
 from faunadb.node.workers import protocol

@@ -17,10 +17,9 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.feed_request import FeedRequest
 from faunadb.node.query.program_cache import is_large
-from faunadb.node.query.request import Query
 from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import FeedRequest, Query
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.node.cluster import reraise

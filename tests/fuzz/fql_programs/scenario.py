@@ -7,7 +7,7 @@
 from random import Random
 from typing import Any
 
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator
 from fuzz.fql_programs.files import SchemaFileGenerator

@@ -25,7 +25,7 @@ from faunadb.state_machine import CONFIGURATION, DATA, NOOP, StateMachine
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
 from faunadb.store.keyspace.ports import KeyValue
-from faunadb.store.metadata import StateMetadata
+from faunadb.store.replicated.metadata import StateMetadata
 from support.store import LogEntry
 
 CLUSTER_ID = "c1" * 16

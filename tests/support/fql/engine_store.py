@@ -10,8 +10,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import fill_transaction_time
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.feed_request import FeedRequest
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, FeedRequest, Query
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.fql.specification import KEY, STEPS_MAX

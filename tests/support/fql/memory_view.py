@@ -35,7 +35,7 @@ from faunadb.model.values import (
     flattened,
     resolved,
 )
-from faunadb.store.index_reuse import with_steps
+from faunadb.store.indexes.reuse import with_steps
 from faunadb.store.schema import BACKING, STEPS, collection_definition, function_definition, shapes
 
 _RANKS = {

@@ -16,13 +16,13 @@ from typing import Any
 from faunadb.errors import DeadlineExceeded, FaunaError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.applied_state import AppliedState
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.node.leader import Evaluated
+from faunadb.node.leader.leader import Evaluated
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.request import CANCELLED, Outcome, Query
 from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import CANCELLED, Outcome, Query
+from faunadb.node.state.applied import AppliedState
 from faunadb.ports import Identity, LogRestart, Verdict, WriteCost
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
@@ -40,10 +40,10 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import LogRead, ReadLog, SendSnapshot, Token, Write
 from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
-from faunadb.store.effects import Effects
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.schema import SchemaCache
+from faunadb.store.writes.effects import Effects
 from support.store import MemoryKeyValue
 
 START_US = 1_800_000_000_000_000

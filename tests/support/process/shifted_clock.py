@@ -11,7 +11,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from faunadb.cli.main import main
-from faunadb.server.system import SystemClock
+from faunadb.server.process.system import SystemClock
 
 PROGRAM = (sys.executable, "-P", __file__)
 _PATH_VARIABLE = "SHIFTED_CLOCK_FILE"

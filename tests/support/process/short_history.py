@@ -1,7 +1,8 @@
 """The `faunadb` command with history that expires after seconds, to test garbage collection."""
 
 from faunadb.cli.main import main
-from faunadb.store import horizon, mvcc_gc
+from faunadb.store import horizon
+from faunadb.store.history import mvcc_gc
 
 HISTORY_US = 1_000_000
 

@@ -15,14 +15,14 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value
 from faunadb.state_machine import DATA, Outcome, StateHash, StateMachine
-from faunadb.store.effects import Effects, seal
-from faunadb.store.index_entries import Compute
+from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.overlay import Overlay
+from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import Effects, seal
 from support.store.memory import MemoryKeyValue
 
 LEADER_TERM = 1

@@ -5,7 +5,7 @@ import random
 from faunadb.errors import QueryError
 from faunadb.model.codec import EnableWrites, LeaseWorker
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time
-from faunadb.store.mvcc_gc import RemovalPlanner
+from faunadb.store.history.mvcc_gc import RemovalPlanner
 from support.store.harness import StoreHarness, put_document
 
 _DEFINITION: Fields = {

@@ -16,7 +16,7 @@ from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
 from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.node.query.program_cache import ProgramCache
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from support.node.cluster import reraise
 
 MIB = 1024 * 1024

@@ -48,9 +48,9 @@ from faunadb.state_machine import (
     WritesEnabled,
     describe,
 )
-from faunadb.store.idempotency import REQUEST_HORIZON_US, RequestTable
 from faunadb.store.keyspace.keys import REQUESTS, document_prefix, suffix
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
+from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, RequestTable
 from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
 
 ROOT = Path(__file__).parents[3]

@@ -23,7 +23,7 @@ import msgspec
 from faunadb.api.ports import Audit
 from faunadb.errors import OutcomeUnknown
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Reply
+from faunadb.node.requests import Reply
 
 TRACKED_MAX = 16_384  # addresses, and separately credentials
 SECRETS_FREE, SECRET_STEP_S, SECRET_DELAY_S_MAX = 20, 0.001, 0.5

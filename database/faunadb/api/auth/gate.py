@@ -23,7 +23,7 @@ from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
 from faunadb.api.ports import Database
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
-from faunadb.node.query.request import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
+from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
 
 # An accepted secret passes without another check for this long. The deletion of a key raises the
 # timestamp ceiling by more than that, so its last requests cannot cause a log entry either.

@@ -28,7 +28,7 @@ from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.query.request import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Outcome, Query
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 ROOT_KEY_FORMAT = (

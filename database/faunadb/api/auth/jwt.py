@@ -25,7 +25,7 @@ from faunadb.fql.auth.access_providers import audience_database, jwt_secret_clai
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.query.request import Caller, Outcome, Query, Reply
+from faunadb.node.requests import Caller, Outcome, Query, Reply
 
 _HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
 AuthCallback = Callable[[Caller | FaunaError], None]

@@ -14,10 +14,10 @@ from typing import cast
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
 from faunadb.api.cors import BrowserPolicy
+from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Audit, Database, no_audit
 from faunadb.api.routes import Routes
-from faunadb.api.streams import Streams
 from faunadb.api.transport.frame_scanner import PREFACE
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2

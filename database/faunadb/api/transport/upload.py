@@ -13,7 +13,7 @@ from faunadb.api.routes import Request
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 from faunadb.node.tenants.tenant import UNVERIFIED
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import httpx
 import msgspec
 
-from faunadb.api.exports import AFTER_HEADER, PAGE_PATH, START_PATH
+from faunadb.api.endpoints.exports import AFTER_HEADER, PAGE_PATH, START_PATH
 from faunadb.cli.cluster_client import ClusterClient
-from faunadb.node.query.export_request import LAST_ID, ExportRequest, ExportSnapshot, ExportStart
+from faunadb.fql.wire.exports import LAST_ID, ExportRequest, ExportSnapshot, ExportStart
 
 
 class ExportSource(ClusterClient):

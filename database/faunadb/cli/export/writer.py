@@ -20,8 +20,8 @@ import msgspec
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.cli.cluster_client import RequestFailed
 from faunadb.cli.export.source import ExportSource
+from faunadb.fql.wire.exports import INCOMPLETE_FILE, ExportedCollection, ExportSnapshot
 from faunadb.model.times import format_nanos
-from faunadb.node.query.export_request import INCOMPLETE_FILE, ExportedCollection, ExportSnapshot
 
 MANIFEST = "manifest.json"
 FILE_BYTES = 32 * 1024 * 1024  # before compression; a file is buffered in memory

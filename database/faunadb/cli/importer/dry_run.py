@@ -16,7 +16,7 @@ from faunadb.fql.importing.messages import (
     Notes,
 )
 from faunadb.fql.importing.records import RecordDecoder
-from faunadb.store.document_writes import encode_document
+from faunadb.store.writes.document_writes import encode_document
 
 
 def check_batch(

@@ -22,7 +22,7 @@ from faunadb.cli.importer.splitting import guess_columns, split_records
 from faunadb.fql.importing.messages import CREDENTIALS, Origin
 from faunadb.fql.importing.records import exported_collection
 from faunadb.fql.runtime.names import is_legacy_name
-from faunadb.node.query.export_request import INCOMPLETE_FILE
+from faunadb.fql.wire.exports import INCOMPLETE_FILE
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
 SNIFFED_RECORDS_MAX = 100

@@ -1,7 +1,8 @@
 """Reading of committed entries from the WAL while it is being written.
 
 This serves entries that are no longer in memory to lagging followers and to the local state machine
-after a restart (both through `LogReader`), and to the log archiver (`server/log_stream.py`).
+after a restart (both through `LogReader`), and to the log archiver
+(`server/storage/wal_stream.py`).
 
 A read starts at the last segment that begins before the requested entry and replays frames from
 there. An entry is returned only after a frame marks it as committed, so an entry that was later

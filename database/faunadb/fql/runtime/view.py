@@ -1,7 +1,7 @@
 """The storage interface of the FQL runtime: one query's view of one snapshot.
 
 `View` reads and writes documents, and `Catalog` writes definitions. The store implements them in
-`store/transaction.py` and `store/catalog.py`, so the language does not depend on the storage
+`store/transaction.py` and `store/catalog/writer.py`, so the language does not depend on the storage
 format. The implementation records every read in the read set, and buffers writes so that later
 reads of the same query see them.
 

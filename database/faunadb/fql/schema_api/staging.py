@@ -4,7 +4,7 @@ The staged files are stored in one hidden document, and each definition that dif
 one in another (`runtime/staged_view.py`). Queries that change the schema meanwhile change those
 definitions, so the active schema stays as it is until the commit. Each collection also stores its
 staged definition next to the active one, and the staged indexes are built in the background
-(`store/staging.py`). A commit activates the staged definitions once all indexes are built.
+(`store/catalog/staging.py`). A commit activates the staged definitions once all indexes are built.
 
 Note: files identify a definition by its name, and cannot express a rename. A commit therefore uses
 the staged definitions, and a push repeats the staged renames that its files agree with.

@@ -38,7 +38,7 @@ from faunadb.node.admin.models import (
 )
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.requests import Outcome, Query
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult

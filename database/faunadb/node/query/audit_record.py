@@ -7,10 +7,10 @@ from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.model.audit import Actor, AuditRecord
 from faunadb.model.schema import SystemCollection, database_path
 from faunadb.model.values import Ref, replace_surrogates
-from faunadb.node.query.request import Caller, Query
-from faunadb.store.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
-from faunadb.store.effects import Effects
+from faunadb.node.requests import Caller, Query
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
+from faunadb.store.writes.effects import Effects
 
 CLAIM_CHARACTERS_MAX = 256
 

@@ -23,10 +23,10 @@ from faunadb.cache import LookupCounts, SizedCache, text_bytes
 from faunadb.fql.auth.access_providers import parse_jwt_claims
 from faunadb.fql.runtime.state import Context
 from faunadb.model.schema import Document, SystemCollection
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from faunadb.store.keyspace import keys
-from faunadb.store.saved_view import SavedView
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.saved_view import SavedView
 
 CALLERS_BYTES_MAX = 4 * 1024 * 1024
 LOOKUPS_MAX = 32  # for one caller; the deepest database needs 12

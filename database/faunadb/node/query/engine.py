@@ -48,16 +48,16 @@ from faunadb.node.query.program_cache import (
     ProgramCache,
     Verdict,
 )
-from faunadb.node.query.request import Query
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
-from faunadb.store.buffer import Buffer
-from faunadb.store.dead_ranges import DeadRanges
-from faunadb.store.effects import Effects, ReadSet
-from faunadb.store.index_entries import Compute
+from faunadb.node.requests import Query
+from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.metadata import read_metadata
+from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView, SchemaOf
+from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.dead_ranges import DeadRanges
+from faunadb.store.writes.effects import Effects, ReadSet
 
 CONTEXTS_CACHED_MAX = 64
 _UNCHECKED = Verdict("", ())

@@ -31,14 +31,7 @@ from faunadb.fql.runtime.documents import (
     document_ts,
 )
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS, Context, Runtime
-from faunadb.fql.wire.result import ModuleResult, ReferenceResult
-from faunadb.fql.wire.tagged import Format, encode_result
-from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import CREDENTIALS, Bound, Document, database_path
-from faunadb.model.times import format_nanos
-from faunadb.model.values import Ref
-from faunadb.node.query.audit_record import actor_of
-from faunadb.node.query.export_request import (
+from faunadb.fql.wire.exports import (
     LAST_ID,
     ExportDetails,
     ExportedCollection,
@@ -46,7 +39,14 @@ from faunadb.node.query.export_request import (
     ExportSnapshot,
     ExportStart,
 )
-from faunadb.node.query.request import Query
+from faunadb.fql.wire.result import ModuleResult, ReferenceResult
+from faunadb.fql.wire.tagged import Format, encode_result
+from faunadb.model.codec import QueryResponse
+from faunadb.model.schema import CREDENTIALS, Bound, Document, database_path
+from faunadb.model.times import format_nanos
+from faunadb.model.values import Ref
+from faunadb.node.query.audit_record import actor_of
+from faunadb.node.requests import Query
 from faunadb.store.horizon import collection_horizon, system_horizon
 from faunadb.store.transaction import QueryView
 

@@ -1,9 +1,9 @@
 """Construction of one page of an event feed or stream, as JSON.
 
-`store.changes` lists the documents that were written. For each change, `fql.executor.set_events`
-compares the views just before and at its transaction to determine the event. Feeds, and streams
-that are catching up, read the changes from history. A live stream supplies the changes that its
-subscription received.
+`store.history.changes` lists the documents that were written. For each change,
+`fql.executor.set_events` compares the views just before and at its transaction to determine the
+event. Feeds, and streams that are catching up, read the changes from history. A live stream
+supplies the changes that its subscription received.
 
 A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
 points after the last change processed, even if that change failed.
@@ -38,8 +38,8 @@ from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_tr
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.times import format_time
 from faunadb.model.values import Time, resolved
-from faunadb.node.query.feed_request import FeedRequest, OpenedStream
-from faunadb.store.changes import (
+from faunadb.node.requests import FeedRequest, OpenedStream
+from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
     EventPosition,
@@ -51,7 +51,7 @@ from faunadb.store.changes import (
     terms_key_range,
 )
 from faunadb.store.horizon import collection_horizon
-from faunadb.store.index_entries import IndexContext, compute_entries
+from faunadb.store.indexes.entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView

@@ -28,8 +28,8 @@ from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
-from faunadb.node.query.request import Query
 from faunadb.node.query.responses import error_response
+from faunadb.node.requests import Query
 
 PROGRAMS_CACHED_MAX = 4096
 PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded
 from faunadb.node.routing.reply_queue import ReplyQueue

@@ -16,7 +16,7 @@ from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.disk_admission import WriteAdmission
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from faunadb.node.tenants.rates import Usage
 
 

@@ -28,7 +28,7 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import RequestId
-from faunadb.node.query.request import (
+from faunadb.node.requests import (
     CANCELLED,
     HOLD_WITHOUT_LEADER_S,
     Cancel,
@@ -53,7 +53,7 @@ from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
-from faunadb.store.idempotency import GROUP_NONCE_BYTES, GROUP_REQUESTS_MAX
+from faunadb.store.replicated.idempotency import GROUP_NONCE_BYTES, GROUP_REQUESTS_MAX
 
 QUERIES_PENDING_MAX = 8192  # client queries accepted but not yet responded to
 # Size of the random first call ID: large enough that two processes do not collide, and small enough

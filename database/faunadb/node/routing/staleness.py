@@ -10,7 +10,7 @@ import math
 
 import msgspec
 
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 
 RENEW_INTERVAL_MIN_S = 0.05
 RENEW_FOR_S = 60.0  # renewal ends this long after the last read, so that an idle log stays idle

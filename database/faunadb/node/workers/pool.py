@@ -37,9 +37,9 @@ import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.model.codec import QueryResponse
-from faunadb.node.leader import Evaluated
-from faunadb.node.query.request import CANCELLED, Query
+from faunadb.node.leader.leader import Evaluated
 from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,

@@ -12,9 +12,9 @@ import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Query
-from faunadb.store.effects import Effects, ReadSet
-from faunadb.store.index_entries import DeferredKey
+from faunadb.node.requests import Query
+from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.writes.effects import Effects, ReadSet
 
 JOB_BYTES_MAX = 64 * 1024 * 1024
 PART_ITEMS_MAX = 2000  # of each kind; decoding a part takes a few milliseconds

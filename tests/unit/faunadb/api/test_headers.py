@@ -22,7 +22,7 @@ from faunadb.fql.auth.credentials import (
 )
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import RequestId
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 
 KEY = key_secret(7, b"r" * 20)
 

@@ -22,7 +22,7 @@ from faunadb.backup.verify import base_pairs, discard, find_manifest, missing_pa
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
-from faunadb.store.metadata import StateMetadata
+from faunadb.store.replicated.metadata import StateMetadata
 from support.backup import (
     CLUSTER_ID,
     CrashingObjectStore,

@@ -27,7 +27,7 @@ from faunadb.errors import Corrupt
 from faunadb.model.codec import decode_payload, encode_payload, payload_of, transactions_in
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.state_machine import describe
-from faunadb.store.metadata import StateMetadata, metadata_pair
+from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
 from support.backup import (
     CLUSTER_ID,
     SALT,

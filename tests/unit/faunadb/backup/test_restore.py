@@ -33,7 +33,7 @@ from faunadb.raft.entries import (
 from faunadb.state_machine import CONFIGURATION, StateMachine
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.metadata import StateMetadata
+from faunadb.store.replicated.metadata import StateMetadata
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from support.backup import FailingFiles, apply_log, make_log, make_manifest, state_pairs
 from support.disk.member import LIMITS

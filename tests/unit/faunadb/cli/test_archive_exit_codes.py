@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from faunadb.server.exit_codes import IO_ERROR
+from faunadb.server.process.exit_codes import IO_ERROR
 
 
 def test_unreadable_store_exits_with_io_error(tmp_path: Path) -> None:

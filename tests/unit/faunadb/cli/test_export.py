@@ -13,7 +13,7 @@ from faunadb.cli.export.writer import ExportFailed
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
 from faunadb.node.query import export as export_pages
-from faunadb.store.mvcc_gc import RemovalPlanner
+from faunadb.store.history.mvcc_gc import RemovalPlanner
 from support.exporting import EngineHttp, documents, export, read_files, without_manifest
 from support.fql.engine_store import EngineStore
 from support.importing import ImportHarness

@@ -11,7 +11,7 @@ import pytest
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.event_cursors import decode_position
-from faunadb.node.query.feed_request import FeedRequest
+from faunadb.node.requests import FeedRequest
 from support.fql.engine_store import EngineStore
 
 GUEST, READER, HISTORIAN = "@role/guest", "@role/reader", "@role/historian"

@@ -17,8 +17,7 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.errors import InvalidRequest, Unauthorized
 from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.feed_request import FeedRequest
-from faunadb.node.query.request import Query
+from faunadb.node.requests import FeedRequest, Query
 from support.node import Cluster, Host
 from support.node.cluster import query
 

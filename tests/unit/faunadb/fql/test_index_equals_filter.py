@@ -18,7 +18,9 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import QueryError
-from faunadb.store import catalog_writes, index_backfill, schema
+from faunadb.store import schema
+from faunadb.store.catalog import definitions as catalog_writes
+from faunadb.store.catalog import index_backfill
 from support.fql.real_store import RealStore
 
 

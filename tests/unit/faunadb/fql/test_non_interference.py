@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from faunadb.fql.wire.event_cursors import decode_position
-from faunadb.node.query.feed_request import FeedRequest
+from faunadb.node.requests import FeedRequest
 from support.fql.engine_store import SECOND_US, EngineStore
 
 COLLECTIONS = ("A", "B")

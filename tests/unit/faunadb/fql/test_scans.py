@@ -18,10 +18,10 @@ from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from faunadb.store import rows, transaction
-from faunadb.store.effects import Effects, conflicts
 from faunadb.store.keyspace import keys
+from faunadb.store.writes.effects import Effects, conflicts
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.store import LEADER_TERM
 

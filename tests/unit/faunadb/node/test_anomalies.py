@@ -5,9 +5,9 @@ import json
 import pytest
 
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
+from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.horizon import HISTORY_MIN_US
-from faunadb.store.mvcc_gc import QUERY_US_MAX
 from support.node.cluster import Cluster, Host, query
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"  # long enough to need a worker

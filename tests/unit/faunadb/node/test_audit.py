@@ -12,10 +12,10 @@ from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.audit import audit_entries
 from faunadb.node.query import audit_record
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from faunadb.raft.entries import Entry
-from faunadb.server import audit_log
-from faunadb.server.log import Logger
+from faunadb.server.monitoring import audit_log
+from faunadb.server.process.log import Logger
 from support.node.cluster import Cluster, query
 from support.node.helpers import request, statuses, value
 

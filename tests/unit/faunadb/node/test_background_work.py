@@ -3,7 +3,8 @@
 import pytest
 
 from faunadb.node.member import TICK_S, TIMEOUT_CHECK_EVERY_TICKS
-from faunadb.store import index_backfill, mvcc_gc
+from faunadb.store.catalog import index_backfill
+from faunadb.store.history import mvcc_gc
 from faunadb.store.keyspace import keys
 from support.node import Cluster, Host
 from support.node.cluster import query

@@ -18,8 +18,8 @@ from faunadb.model.codec import (
     decode_payload,
     transactions_in,
 )
-from faunadb.node.proposals import SHARED_COST_MAX
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.leader.proposals import SHARED_COST_MAX
+from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
     Forward,
@@ -31,9 +31,9 @@ from faunadb.node.routing.messages import (
 )
 from faunadb.node.run_queue import SLICE_S, RunQueue
 from faunadb.raft.entries import Entry, Index
-from faunadb.store.changes import Change, KeyRange
-from faunadb.store.idempotency import RequestTable, request_pairs
+from faunadb.store.history.changes import Change, KeyRange
 from faunadb.store.keyspace import keys
+from faunadb.store.replicated.idempotency import RequestTable, request_pairs
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, stall_log, statuses, value

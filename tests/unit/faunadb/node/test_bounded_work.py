@@ -17,19 +17,19 @@ from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
 from faunadb.node import member as member_module
-from faunadb.node.applied_state import BACKLOG_ENTRIES_MAX
 from faunadb.node.member import TICK_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
 from faunadb.node.routing.router import Write
 from faunadb.node.run_queue import SLICE_S
+from faunadb.node.state.applied import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
-from faunadb.store.buffer import DEAD_RUN_KEYS_MIN
-from faunadb.store.effects import PART_PAIRS_MAX
-from faunadb.store.index_backfill import STEP_VISITED_MAX
-from faunadb.store.overlay import Overlay
+from faunadb.store.catalog.index_backfill import STEP_VISITED_MAX
+from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
+from faunadb.store.writes.effects import PART_PAIRS_MAX
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses, value

@@ -4,7 +4,7 @@ import asyncio
 
 from faunadb.errors import TooManyPending
 from faunadb.node.driver import MemberDriver
-from faunadb.node.query.request import Outcome, Query
+from faunadb.node.requests import Outcome, Query
 from support.node.cluster import Cluster
 
 

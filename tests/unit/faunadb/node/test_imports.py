@@ -4,7 +4,7 @@ import json
 
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import IMPORT_FEATURE_LEVEL
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from support.importing import TS, tagged
 from support.node import Cluster, Host
 from support.node.helpers import SECONDS

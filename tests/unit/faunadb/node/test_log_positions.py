@@ -5,12 +5,12 @@ from collections import deque
 import pytest
 
 from faunadb.model.codec import QueryResponse, Transaction, encode_payload
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
 from faunadb.raft.entries import ENTRY_BYTES_MAX, MemberId, Peer, split_entries
 from faunadb.raft.events import ChangeOp, ChangeRequested
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.messages import AppendEntries, AppendResponse
-from faunadb.store.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
+from faunadb.store.writes.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
 from support.node import Cluster
 from support.node.cluster import query
 
@@ -23,7 +23,7 @@ def test_write_submitted_from_callback_is_tracked_by_its_own_index(
     Further writes are evaluated during the apply, as those that wait for a lease are. The core
     appends the configuration entry between them, and only the entries up to it reach the followers.
     """
-    monkeypatch.setattr("faunadb.node.proposals.SHARED_TRANSACTIONS_MAX", 1)
+    monkeypatch.setattr("faunadb.node.leader.proposals.SHARED_TRANSACTIONS_MAX", 1)
     cluster = Cluster(3)
     leader = cluster.elect()
     others = cluster.others(leader)

@@ -7,14 +7,14 @@ import pytest
 
 from faunadb.errors import InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.leader import PROPOSALS_PENDING_MAX
+from faunadb.node.leader.leader import PROPOSALS_PENDING_MAX
 from faunadb.node.member import FLUSH_EVERY_TICKS
-from faunadb.node.query.request import NotReadOnly, Outcome
+from faunadb.node.requests import NotReadOnly, Outcome
 from faunadb.node.routing.router import Read
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
-from faunadb.store.idempotency import REQUEST_HORIZON_US
-from faunadb.store.metadata import read_metadata
+from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
+from faunadb.store.replicated.metadata import read_metadata
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, US_PER_HOUR, request, stall_log, statuses, value
@@ -519,7 +519,7 @@ def stored_applied_index(host: Host) -> int:
 
 def test_lagging_member_applies_in_batches(three: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Between batches it can respond to heartbeats and probes."""
-    monkeypatch.setattr("faunadb.node.proposals.SHARED_TRANSACTIONS_MAX", 1)
+    monkeypatch.setattr("faunadb.node.leader.proposals.SHARED_TRANSACTIONS_MAX", 1)
     leader = three.leaders()[-1]
     follower = three.others(leader)[0]
     stall_log(follower)

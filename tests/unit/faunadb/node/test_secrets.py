@@ -10,7 +10,7 @@ import pytest
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.credentials import decode_secret, key_secret
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 from support.node import Cluster, Host
 from support.node.cluster import query
 

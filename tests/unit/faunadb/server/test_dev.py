@@ -6,7 +6,7 @@ import pytest
 
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.dev import dev_settings, exposure_warning
-from faunadb.server.exit_codes import USAGE
+from faunadb.server.process.exit_codes import USAGE
 from faunadb.server.settings import Address
 
 

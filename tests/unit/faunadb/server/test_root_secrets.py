@@ -11,7 +11,7 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.disk.files import DirectoryFiles
 from faunadb.errors import Unauthorized
 from faunadb.node.admin.models import AdminError, RootSecret, RootSecretSet, RootSecretsReport
-from faunadb.server.log import Logger
+from faunadb.server.process.log import Logger
 from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets
 
 OLD, NEW = "old-4kP9zQ7m-root-secret", "new-7Hq2xLm9-root-secret"

@@ -9,7 +9,7 @@ import pytest
 
 from faunadb.disk.files import DirectoryFiles
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.server.log import Logger
+from faunadb.server.process.log import Logger
 from faunadb.server.time_keeper import CLOCK_FILE, TimeKeeper
 from support.node.cluster import START_US, Clock
 

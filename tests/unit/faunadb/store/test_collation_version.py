@@ -3,7 +3,9 @@
 import pytest
 
 from faunadb.model.codec import QueryResponse
-from faunadb.store import index_entries, index_reuse, schema
+from faunadb.store import schema
+from faunadb.store.indexes import entries as index_entries
+from faunadb.store.indexes import reuse as index_reuse
 from support.node import Cluster
 
 DEFINITION = """Collection.create({

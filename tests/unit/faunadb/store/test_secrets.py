@@ -6,9 +6,9 @@ from faunadb.errors import QueryError
 from faunadb.model.codec import RemoveVersions
 from faunadb.model.schema import CREDENTIALS, TOKENS, CollectionDefinition
 from faunadb.model.values import Ref, Time
+from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.horizon import DAY_US
 from faunadb.store.keyspace import keys
-from faunadb.store.mvcc_gc import RemovalPlanner
 from faunadb.store.transaction import QueryView
 from support.store import LEADER_TERM, StoreHarness
 from support.store.harness import Program

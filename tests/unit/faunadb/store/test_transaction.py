@@ -16,12 +16,12 @@ from hypothesis import strategies as st
 from faunadb.errors import QueryError
 from faunadb.model.schema import Bound, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Fields, Ref, Time, Value
-from faunadb.store.effects import conflicts, seal
 from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.keys import after, document_prefix
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import conflicts, seal
 from support.store import LEADER_TERM, StoreHarness, collection, delete_document, put_document
 from support.store.values import compare
 

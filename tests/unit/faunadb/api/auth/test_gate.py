@@ -9,12 +9,12 @@ from faunadb.api.auth import gate as gate_module
 from faunadb.api.auth.gate import PROBES_MAX, RECHECK_S, Gate
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
+from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.routes import Request, Routes
-from faunadb.api.streams import Streams
 from faunadb.errors import TooManyPending, Unauthorized
 from faunadb.fql.auth.access_providers import AUDIENCE, global_id
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 from support.jwt import token
 from support.node.cluster import Cluster, Host
 from support.node.helpers import SECONDS, request, statuses

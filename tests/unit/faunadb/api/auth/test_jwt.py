@@ -10,12 +10,12 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import parse_keys
 from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.cors import BrowserPolicy
+from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
 from faunadb.api.routes import Request, Routes
-from faunadb.api.streams import Streams
 from faunadb.errors import FaunaError, KeysUnreachable, Unauthorized
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Caller
+from faunadb.node.requests import Caller
 from support.jwt import published, token
 from support.node import Cluster, Host
 from support.node.cluster import START_US

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.query.feed_request import FeedRequest
+from faunadb.node.requests import FeedRequest
 from support.importing import BCRYPT_HASH, PASSWORD, TS, ref, tagged, write_export
 
 

@@ -8,11 +8,11 @@ import pytest
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse, Transaction, encode_payload
 from faunadb.node.cluster.disk_admission import append_cost
-from faunadb.node.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
+from faunadb.node.leader.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
 from faunadb.ports import WriteCost
 from faunadb.raft.entries import Entry, EntryKind, Index, Term, join_entries
-from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
-from faunadb.store.idempotency import oldest_request_us
+from faunadb.store.catalog.definitions import SYNC_BUILD_DOCUMENTS_MAX
+from faunadb.store.replicated.idempotency import oldest_request_us
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, stall_log, statuses

@@ -12,7 +12,7 @@ from faunadb.fql.auth.credentials import decode_secret, key_secret
 from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.caller_cache import CallerCache
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from faunadb.store.transaction import QueryView
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator

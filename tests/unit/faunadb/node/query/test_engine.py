@@ -10,7 +10,7 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.request import Caller, Query
+from faunadb.node.requests import Caller, Query
 from support.fql.memory_view import MemoryDatabase
 from support.node.cluster import reraise
 

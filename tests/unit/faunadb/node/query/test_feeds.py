@@ -10,9 +10,8 @@ import pytest
 from faunadb.errors import InvalidRequest
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.feed_request import FeedRequest, OpenedStream
-from faunadb.node.query.request import Caller, Outcome, Query
-from faunadb.store.changes import Change, KeyRange
+from faunadb.node.requests import Caller, FeedRequest, OpenedStream, Outcome, Query
+from faunadb.store.history.changes import Change, KeyRange
 from support.node.cluster import Cluster, Host
 
 ROOT = Caller()

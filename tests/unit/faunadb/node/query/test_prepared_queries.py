@@ -15,8 +15,9 @@ from faunadb.fql.executor import materialize
 from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.program_cache import ProgramCache
-from faunadb.node.query.request import Caller, Query
-from faunadb.store import index_entries, transaction
+from faunadb.node.requests import Caller, Query
+from faunadb.store import transaction
+from faunadb.store.indexes import entries as index_entries
 from faunadb.store.transaction import QueryView
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator

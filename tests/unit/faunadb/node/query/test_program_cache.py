@@ -8,7 +8,7 @@ from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.node.query.program_cache import PREPARED_KEPT_MAX, PreparedQuery, ProgramCache
-from faunadb.node.query.request import Query
+from faunadb.node.requests import Query
 from support.node import Cluster
 from support.node.cluster import query, reraise
 from support.node.helpers import SECONDS, statuses

@@ -16,7 +16,7 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.query.request import NotReadOnly, Outcome, Query
+from faunadb.node.requests import NotReadOnly, Outcome, Query
 from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.routing.messages import (
     Forward,

@@ -7,7 +7,7 @@ import pytest
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.member import TICK_S
-from faunadb.node.query.request import Outcome
+from faunadb.node.requests import Outcome
 from faunadb.node.routing.staleness import RENEW_FOR_S
 from support.node.cluster import Cluster, Host, query
 from support.node.helpers import SECONDS, statuses, value

@@ -13,11 +13,11 @@ from faunadb.errors import (
     Unauthorized,
 )
 from faunadb.model.codec import RequestId
-from faunadb.node.query.request import Caller
-from faunadb.store.index_backfill import STEP_ENTRIES_MAX
+from faunadb.node.requests import Caller
+from faunadb.store.catalog.index_backfill import STEP_ENTRIES_MAX
+from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import stored_bytes
-from faunadb.store.usage import used_bytes
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses

@@ -1,0 +1,704 @@
+"""The leader's write path: evaluating writes, issuing timestamps and releasing responses.
+
+A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
+log entries) and appends the result without yielding to the event loop. No other write can
+intervene, so no validation is needed (safety rule 1). A query that exceeds the step budget runs in
+a worker process instead. Its effects are checked for conflicts with the writes made meanwhile, and
+it is evaluated again on a conflict, by default up to five times in total.
+
+    write ─┬─ known request ID ─────────────► stored response, after ReadIndex
+           ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
+           │              └─ effects ───────► log entry ──► response after commit
+           └─ over budget ── worker ── conflict check ──► log entry
+
+The writes of one batch are evaluated in turn. Each is added to the tip at once, so the next one
+sees it, and together they become one log entry (`proposals.py`).
+
+A transaction with many writes is added to the tip in steps, so that heartbeats continue (safety
+rule 29). Its timestamp is already issued, so everything that needs a later one is held until then.
+
+The safety rules are listed in `docs/internals/safety.md`.
+
+Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to Raft.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Protocol
+
+import msgspec
+
+from faunadb.errors import (
+    Contended,
+    DeadlineExceeded,
+    FaunaError,
+    InvalidRequest,
+    OutcomeUnknown,
+    QuotaExceeded,
+    TooManyPending,
+    Unauthorized,
+)
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.model.codec import (
+    AuditedTransaction,
+    Command,
+    LeaseWorker,
+    QueryResponse,
+    RaiseCeiling,
+    RemoveVersions,
+    RequestId,
+    Transaction,
+)
+from faunadb.node.cluster.clock import (
+    CEILING_AHEAD_US,
+    ClusterClock,
+    TimestampCounter,
+    check_client_timestamp,
+)
+from faunadb.node.cluster.disk_admission import DiskAdmission
+from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX, PROPOSALS_PENDING_MAX, Proposals
+from faunadb.node.leader.read_index import ReadIndexBatcher
+from faunadb.node.requests import Query
+from faunadb.node.routing.router import Done, NotLeader, Write
+from faunadb.node.run_queue import Work
+from faunadb.node.tenants.tenant import TenantPath
+from faunadb.ports import Clock, Verdict, WriteCost
+from faunadb.raft.entries import Index, Term
+from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
+from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, Writes
+
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
+
+NO_SPACE = (
+    "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
+    "Expand the members' volumes, or delete documents, drop indexes, collections or databases, or "
+    "lower history_days. Writes resume when the history of the deleted data has expired, which "
+    "takes history_days plus about 25 minutes."
+)
+NO_SPACE_LEFT = (
+    "The write was rejected because a member's disk is full; even deletes are not accepted. "
+    "Expand the members' volumes."
+)
+RECLAIMING = (
+    "The write was not applied, because the leader was still getting disk space back when its "
+    "deadline came. Retry later. If this is frequent, expand the members' volumes."
+)
+THROTTLED = (
+    "The write was rejected because a member's disk is nearly full, and each write keeps its "
+    f"response there for {REQUEST_HORIZON_US // 1_000_000} s. Retry later, delete more documents "
+    "in each query, or return less data."
+)
+# A write that waits for space is answered this long before the sender reports an unknown outcome.
+SPACE_WAIT_MARGIN_S = 0.25
+BACKLOG_FULL = (
+    f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
+)
+_BACKLOG_SHARE_FULL = (
+    "This database or key has used up its share of the leader's uncommitted writes. Retry later."
+)
+_CONTENDED = "Transaction was aborted due to detection of concurrent modification."
+_TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
+_WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
+_RESPONSE_TOO_LARGE = (
+    f"The result of a query that writes is limited to {RESPONSE_BYTES_MAX >> 20} MiB. "
+    "Nothing was written. Return less data."
+)
+_WRITE_TOO_SLOW = (
+    f"The write exceeded the {REQUEST_HORIZON_US // 1_000_000} s limit and was not applied. "
+    "Split it into smaller transactions."
+)
+_RETRY_TOO_OLD = (
+    "The outcome of this request is unknown: it is a retry, and its request ID is older than the "
+    f"{REQUEST_HORIZON_US // 1_000_000} s deduplication window. "
+    "Check whether the write was applied before you send it again."
+)
+_TIME_STEPPED = (
+    "Cluster time was corrected after this request was created. Nothing was applied. "
+    "Retry, with a new request ID if you sent one."
+)
+_RESPONSE_NOT_STORED = (
+    "This request was already applied, but its response was not stored. "
+    "Do not send it again; read the data to see the result."
+)
+
+
+class Evaluated(msgspec.Struct, frozen=True):
+    """The result of evaluating a query, before it has a timestamp.
+
+    `response.txn_ts` is 0, and the response data holds placeholders for the transaction time.
+    """
+
+    response: QueryResponse
+    effects: Effects
+
+    @property
+    def writes(self) -> bool:
+        """Whether there are writes to commit. A query that ends in an error writes nothing."""
+        return self.response.http_status == 200 and not self.effects.read_only
+
+
+class KnownRequest(msgspec.Struct, frozen=True):
+    """A request ID that is already in the log. `response` is None if it was not stored."""
+
+    response: QueryResponse | None
+
+
+class Tip(Protocol):
+    """The applied state plus every later log entry (safety rule 2). Implemented in `tip.py`."""
+
+    def evaluate(self, query: Query, ts: int) -> Evaluated:
+        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
+        ...
+
+    def evaluate_in_worker(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[Evaluated | FaunaError], None],
+    ) -> None:
+        """Evaluate a long query in a worker process, against the applied state."""
+        ...
+
+    def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
+        """Return whether no entry appended since the evaluation conflicts with what it read."""
+        ...
+
+    def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
+        """Return the error for writes that would exceed a storage quota, or None if they fit."""
+        ...
+
+    def claim_quotas(self, index: Index, effects: Effects) -> None:
+        """Count the writes proposed at `index` against their quotas until they are stored."""
+        ...
+
+    def seal(self, evaluated: Evaluated, ts: int) -> Writes:
+        """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
+        ...
+
+    def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        """Yield the result of `seal` in parts, and add each part to the tip.
+
+        The tip must not be read again until the transaction has been appended.
+        """
+        ...
+
+    def expired(self, evaluated: Evaluated, ts: int) -> bool:
+        """Return whether data that the query read has expired by `ts` (safety rule 12)."""
+        ...
+
+    def append(self, index: Index, payload: Command) -> None:
+        """Add a proposed command to the tip."""
+        ...
+
+    def add(self, index: Index, transaction: Transaction) -> None:
+        """Add a transaction to the tip. It belongs to the last proposed entry or to a new one."""
+        ...
+
+    def end_view(self) -> None:
+        """Release the store reader. Called when entries are applied and when a batch ends."""
+        ...
+
+    def close(self) -> None:
+        """Discard everything derived from uncommitted entries, after leadership is lost."""
+        ...
+
+    def background_step(
+        self, ts: int, *, may_grow: bool, may_remove: bool
+    ) -> Evaluated | RemoveVersions | None:
+        """Return the next step of an index build or of history removal, or None if none is due.
+
+        Index builds need disk space and are skipped unless `may_grow` is set. History removal
+        depends on the time and is skipped unless `may_remove` is set.
+        """
+        ...
+
+    def find(self, query: Query) -> KnownRequest | None:
+        """Look up the query's request ID in the tip. Return None if the ID is new."""
+
+    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
+        """Return `response` with the transaction time set to `ts`."""
+        ...
+
+    @property
+    def is_open(self) -> bool:
+        """Whether client writes are enabled (safety rule 26)."""
+        ...
+
+
+class _WriteWaitingForSpace(msgspec.Struct):
+    write: Write
+    cost: WriteCost
+    only_deletes: bool
+
+
+class Leader:
+    """The state of a leader during one term.
+
+    `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
+    uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
+    `run` runs work now or in a later batch, and `defer` always queues it. `may_batch` returns
+    whether a log entry may hold several transactions.
+    """
+
+    def __init__(
+        self,
+        *,
+        term: Term,
+        log_last: Callable[[], Index],
+        backlog_bytes: Callable[[], int],
+        counter: TimestampCounter,
+        ceiling_us: int,
+        tip: Tip,
+        clock: Clock,
+        cluster_clock: ClusterClock,
+        admission: DiskAdmission,
+        may_batch: Callable[[], bool],
+        run: Callable[[Work], None] = lambda work: work(),
+        defer: Callable[[Work], None] = lambda work: work(),
+    ) -> None:
+        self._run, self._defer = run, defer
+        self.term = term
+        self.read_index = ReadIndexBatcher()
+        self._counter, self._tip, self._clock = counter, tip, clock
+        self._cluster_clock, self._admission = cluster_clock, admission
+        self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
+        self._backlog_bytes = backlog_bytes
+        self.proposals = Proposals(term, log_last, admission, may_batch, defer)
+        self._held: list[Work] = []  # waits for the lease, or for the staged transaction
+        self.background_index = Index(0)  # the entry of the latest background step
+        self._is_staging = False
+        self._waiting_for_space: list[_WriteWaitingForSpace] = []
+        self._has_lease = False
+        self._resigned = False
+
+    # -------------------------------------------------------------- client requests
+
+    def write(self, writes: Iterable[Write]) -> None:
+        """Evaluate each write at the tip and propose its effects."""
+        now_us = self._cluster_clock.now_us()
+        for write in writes:
+            if self._resigned:
+                write.done(NotLeader())
+            elif self._clock.monotonic_s() >= write.deadline_s:
+                write.done(DeadlineExceeded("The deadline passed before the query began."))
+            elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
+                write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
+            elif not self._has_lease or self._is_staging:
+                self._held.append(partial(self.write, [write]))
+            elif not self._handle_retry(write, now_us):
+                self._evaluate(write, now_us, write.query.attempts_max)
+
+    def read_point(
+        self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
+    ) -> None:
+        """Issue `count` consecutive read timestamps.
+
+        Calls `done(first_ts, index)` once leadership is confirmed. A `first_ts` of 0 means that the
+        caller must retry. Raises `InvalidRequest` if `last_txn_ts` is too far in the future.
+        With a `count` of 0, nothing is issued or proposed, and `first_ts` is the current time.
+        """
+        if not self._accepts_client_timestamp(last_txn_ts) or self._resigned:
+            done(0, Index(0))
+            return
+        if self._is_staging:
+            self._held.append(partial(self.read_point, count, 0, done))
+            return
+        first = self._issue_read_timestamps(count) if count else self.time_us
+        index = self.last
+        self.read_index.join(
+            lambda confirmed: self._finish_read_point(done, first, index, confirmed=confirmed)
+        )
+
+    # -------------------------------------------------------------- called by `Member`
+
+    def propose(self, command: Command) -> None:
+        """Add a command to the current batch and to the tip."""
+        self._tip.append(self.proposals.append(command), command)
+
+    def lease(self, member: int, process: bytes) -> None:
+        """Propose to lease a worker number, which makes document IDs unique (safety rule 27)."""
+        self.propose(LeaseWorker(member, process))
+
+    def lease_granted(self) -> None:
+        """Record that the worker number is leased, and resume the writes that waited for it."""
+        self._has_lease = True
+        self._resume_held()
+
+    def _resume_held(self) -> None:
+        held, self._held = self._held, []
+        for resume in held:
+            self._run(resume)
+
+    def disk_measured(self) -> None:
+        """Evaluate the writes again that no longer have to wait for disk space."""
+        waiting, self._waiting_for_space = self._waiting_for_space, []
+        for each in waiting:
+            if self._admission.check(each.cost, only_deletes=each.only_deletes) is Verdict.WAIT:
+                self._wait_for_space(each)
+            else:
+                self._run(partial(self.write, [each.write]))
+
+    def run_background_step(self) -> None:
+        """Propose one step of an index build or of history removal, if one is due."""
+        if not self._has_lease or self._is_staging:
+            return
+        # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
+        ts = self._counter.peek(self._cluster_clock.now_us())
+        may_remove = self._cluster_clock.may_remove_data()
+        self.proposals.close_entry()  # so that its disk space is claimed
+        may_grow = self._fits(WriteCost())
+        step = self._tip.background_step(ts, may_grow=may_grow, may_remove=may_remove)
+        if isinstance(step, Evaluated) and step.writes and not self._fits(_cost(step)):
+            step = self._tip.background_step(ts, may_grow=False, may_remove=may_remove)
+        if step is None:
+            return
+        if isinstance(step, RemoveVersions):
+            self.propose(step)
+        else:
+            self._counter.issue(ts)
+            self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
+            transaction = Transaction(ts, self._ceiling_us, self._tip.seal(step, ts))
+            self._tip.add(self.proposals.append(transaction), transaction)
+            self._admission.claim(self.last, _cost(step))
+        self.background_index = self.last
+
+    def _fits(self, cost: WriteCost) -> bool:
+        return self._admission.check(cost, only_deletes=False) is Verdict.FITS
+
+    @property
+    def has_lease(self) -> bool:
+        return self._has_lease
+
+    @property
+    def issued_us(self) -> int:
+        """An upper bound on the timestamps that this leader and all earlier ones have issued."""
+        return self._counter.last_us
+
+    @property
+    def time_us(self) -> int:
+        """The time used to check the age of request IDs. It is never below an issued timestamp.
+
+        Idempotency records expire by transaction timestamp. A clock behind those timestamps would
+        accept an ID whose record has expired, and would reject a new ID (safety rules 5 and 11).
+        """
+        return max(self._cluster_clock.now_us() or 0, self._counter.last_us)
+
+    @property
+    def last(self) -> Index:
+        """The last log index, including the payloads of the current batch."""
+        return self.proposals.last
+
+    def end_view(self) -> None:
+        """Release the tip's store reader, so that the next evaluation sees newly applied
+        entries.
+        """
+        self._tip.end_view()
+
+    def resign(self) -> None:
+        """Fail all waiting requests after leadership is lost. The router may then resend them."""
+        self._tip.close()
+        self.read_index.resign()
+        self.proposals.resign()
+        self._resigned, self._is_staging = True, False
+        waiting, self._waiting_for_space = self._waiting_for_space, []
+        for each in waiting:
+            each.write.done(NotLeader())
+        held, self._held = self._held, []
+        for resume in held:
+            resume()
+
+    @staticmethod
+    def _finish_read_point(
+        done: Callable[[int, Index], object], first: int, index: Index, *, confirmed: bool
+    ) -> None:
+        if confirmed:
+            done(first, index)
+        else:
+            done(0, Index(0))
+
+    # -------------------------------------------------------------- evaluation
+
+    def _handle_retry(self, write: Write, now_us: int | None) -> bool:
+        """Handle a request whose ID is already known or is outside the deduplication window.
+
+        Return False if the request is new and must be evaluated.
+        """
+        query, done = write.query, write.done
+        if query.request is None:
+            return False
+        time_us = max(now_us or 0, self._counter.last_us)  # see `time_us`
+        if not is_in_window(query.request, time_us, time_us) and not is_in_window(
+            query.request, time_us, max(time_us, self._cluster_clock.latest_us() or 0)
+        ):
+            if now_us is None and query.request.created_us > time_us:
+                # The ID may be current. The router retries once the cluster time is known.
+                done(NotLeader())
+                return True
+            if query.attempt > 1 and query.request.created_us < time_us:
+                done(OutcomeUnknown(_RETRY_TOO_OLD))
+            elif self._cluster_clock.has_just_stepped():
+                done(TooManyPending(_TIME_STEPPED, retry_after_s=1))
+            else:
+                done(_request_id_out_of_range(query.request, time_us))
+            return True
+        known = self._tip.find(query)
+        if known is None:
+            return False
+        if self.proposals.join(write):
+            return True
+        if known.response is None:
+            done(OutcomeUnknown(_RESPONSE_NOT_STORED))
+        else:
+            self._reply_when_confirmed(known.response, done)
+        return True
+
+    def _evaluate(self, write: Write, now_us: int | None, attempts_left: int) -> None:
+        """Make one attempt, at the tip if possible.
+
+        An attempt after a conflict also starts here. The worker may have loaded the pages or found
+        the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
+        """
+        query = write.query
+        try:
+            if not self._accepts_client_timestamp(query.last_txn_ts):
+                write.done(NotLeader())
+                return
+            ts = self._counter.issue(now_us)
+            evaluated = self._tip.evaluate(query, ts)
+        except InvalidRequest as error:
+            write.done(error)
+        except OverBudget:
+            done = partial(self._on_worker_result, write, attempts_left)
+            self._tip.evaluate_in_worker(query, self._counter.issue(now_us), write.deadline_s, done)
+        else:
+            evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
+            self._finish_write(write, evaluated, ts)
+
+    def _on_worker_result(
+        self, write: Write, attempts_left: int, outcome: Evaluated | FaunaError
+    ) -> None:
+        query, done = write.query, write.done
+        if self._is_staging:
+            self._held.append(partial(self._on_worker_result, write, attempts_left, outcome))
+        elif self._resigned:
+            done(NotLeader())
+        elif isinstance(outcome, FaunaError):
+            done(outcome)
+        elif self._clock.monotonic_s() >= write.deadline_s:
+            done(DeadlineExceeded("The deadline passed before the query finished."))
+        else:
+            now_us = self._cluster_clock.now_us()
+            ts = self._counter.issue(now_us)
+            if _is_request_id_expired(query, ts):
+                done(DeadlineExceeded(_WRITE_TOO_SLOW))
+            elif self._handle_retry(write, now_us):
+                return  # another attempt with this request ID finished first
+            elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
+                retries = query.attempts_max - attempts_left
+                self._finish_write(write, _with_retry_count(outcome, retries), ts)
+            elif attempts_left > 1:
+                self._evaluate(write, now_us, attempts_left - 1)
+            else:
+                done(Contended(_CONTENDED))
+
+    def _finish_write(self, write: Write, evaluated: Evaluated, ts: int) -> None:
+        query, done, writes = write.query, write.done, evaluated.writes
+        if evaluated.response.http_status == Unauthorized.http_status:
+            # It reveals no timestamp, and must not cause a log entry (safety rule 10).
+            self._reply_when_confirmed(evaluated.response, done)
+        elif not writes and not _needs_idempotency_record(query, evaluated):
+            self._ensure_ceiling_above(ts)
+            self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
+        elif _is_too_large(evaluated.response):
+            done(InvalidRequest(_RESPONSE_TOO_LARGE))
+        elif not self._tip.is_open:
+            done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
+        elif self._clock.monotonic_s() >= write.deadline_s:
+            done(DeadlineExceeded("The deadline passed before the write was proposed."))
+        elif self._backlog_bytes() + self.proposals.payload_bytes > BACKLOG_BYTES_MAX:
+            done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
+        elif query.tenant.path and not self.proposals.shares.allows(*_share(query, evaluated)):
+            done(TooManyPending(_BACKLOG_SHARE_FULL, retry_after_s=1))
+        elif (
+            writes
+            and evaluated.effects.quotas
+            and (over := self._tip.check_quotas(evaluated.effects))
+        ):
+            done(over)
+        else:
+            cost = _cost(evaluated)
+            if not evaluated.effects.audit and self.proposals.reserve(cost):
+                sealed = self._tip.seal(evaluated, ts) if writes else ()
+                self._propose_write(write, evaluated, ts, cost, sealed)
+            else:
+                self._propose_alone(write, evaluated, ts, cost)
+
+    def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
+        """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
+        self.proposals.close_entry()
+        only_deletes, done = evaluated.effects.only_deletes or not evaluated.writes, write.done
+        verdict = self._admission.check(cost, only_deletes=only_deletes)
+
+        def propose(writes: Writes) -> None:
+            self._propose_write(write, evaluated, ts, cost, writes)
+            self.proposals.close_entry()
+
+        if verdict is Verdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
+            self._stage(self._tip.stage(evaluated, ts), propose, done)
+        elif verdict is Verdict.FITS:
+            propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
+        elif verdict is Verdict.WAIT:
+            self._wait_for_space(_WriteWaitingForSpace(write, cost, only_deletes))
+        elif verdict is Verdict.TOO_LARGE:
+            done(_too_large_for_disk(cost))
+        elif verdict is Verdict.THROTTLED:
+            done(TooManyPending(THROTTLED, retry_after_s=1))
+        else:
+            done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
+
+    def _stage(
+        self, parts: Iterator[Writes], propose: Callable[[Writes], None], done: Done
+    ) -> None:
+        """Add a large transaction to the tip, one part in each step, and then propose it."""
+        writes: list[tuple[bytes, bytes | None]] = []
+
+        def step() -> None:
+            if self._resigned:
+                done(NotLeader())
+            elif (part := next(parts, None)) is not None:
+                writes.extend(part)
+                self._defer(step)
+            else:
+                self._is_staging = False
+                propose(tuple(writes))
+                self._resume_held()
+
+        self._is_staging = True
+        self._defer(step)
+
+    def _wait_for_space(self, waiting: _WriteWaitingForSpace) -> None:
+        if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= waiting.write.deadline_s:
+            waiting.write.done(TooManyPending(RECLAIMING, retry_after_s=1))
+        else:
+            self._waiting_for_space.append(waiting)
+
+    def _propose_write(
+        self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost, writes: Writes
+    ) -> None:
+        query, effects = write.query, evaluated.effects
+        response = self._tip.fill_txn_time(evaluated.response, ts)
+        self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
+        stored_response, digest = (
+            (None, b"") if query.request is None else response_to_store(response, effects)
+        )
+        fields = ts, self._ceiling_us, writes, query.request, stored_response, digest
+        audit = effects.audit
+        transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
+        index = self.proposals.add(transaction, cost, write, response, _share(query, evaluated))
+        self._tip.add(index, transaction)
+        if writes and effects.quotas:
+            self._tip.claim_quotas(index, effects)
+
+    def _reply_when_confirmed(self, response: QueryResponse, done: Done) -> None:
+        """Send a response that has no log entry of its own (safety rule 4).
+
+        It is delayed until leadership is confirmed and every entry that it could see is applied.
+        """
+        self.read_index.join(lambda confirmed: done(response if confirmed else NotLeader()))
+
+    # -------------------------------------------------------------- time
+
+    def _issue_read_timestamps(self, count: int) -> int:
+        first = self._counter.issue(self._cluster_clock.now_us(), count)
+        self._ensure_ceiling_above(first + count - 1)
+        return first
+
+    def _ensure_ceiling_above(self, ts: int) -> None:
+        """Propose a ceiling above `ts` if needed. It commits before `ts` is used (safety rule
+        9).
+        """
+        if ts >= self._ceiling_us:
+            self._ceiling_us = ts + CEILING_AHEAD_US
+            self.propose(RaiseCeiling(self._ceiling_us))
+
+    def _accepts_client_timestamp(self, last_txn_ts: int) -> bool:
+        """Validate `last_txn_ts`, the latest timestamp that a client claims to have seen.
+
+        Return False if it cannot be validated because the cluster time is still unknown. The
+        timestamp may be legitimate, and may even come from a newer leader. Raises `InvalidRequest`
+        if it is too far in the future.
+        """
+        if last_txn_ts > self._counter.last_us:
+            now_us = self._cluster_clock.now_us()
+            if now_us is None:
+                return False
+            check_client_timestamp(last_txn_ts, now_us)
+        return True
+
+
+def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
+    """Return `evaluated` with `contention_retries` set in the statistics of its response."""
+    if not retries:
+        return evaluated
+    old, new = b'"contention_retries":0', b'"contention_retries":%d' % retries
+    response = evaluated.response
+    response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
+    return msgspec.structs.replace(evaluated, response=response)
+
+
+def _cost(evaluated: Evaluated) -> WriteCost:
+    effects = evaluated.effects
+    return WriteCost(
+        effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
+        len(effects.writes) + len(effects.deferred),
+        sum([len(prefix) for prefix, _ in effects.writes]),
+    )
+
+
+def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:
+    """Return the tenant of a write and its part of the backlog, which also limits their number."""
+    size_bytes = evaluated.effects.stored_bytes + len(evaluated.response.data)
+    size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
+    return query.tenant.path, min(size_bytes, BACKLOG_BYTES_MAX // 2)
+
+
+def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
+    return TooManyPending(
+        f"The write was rejected because a member's disk is too nearly full for a transaction of "
+        f"{cost.stored} bytes in {cost.pairs} keys. Split it into smaller transactions, or expand "
+        "the members' volumes."
+    )
+
+
+def _is_too_large(response: QueryResponse) -> bool:
+    return len(response.data) + 4 * len(response.summary) > RESPONSE_BYTES_MAX
+
+
+def _is_request_id_expired(query: Query, now_us: int) -> bool:
+    """Return whether a first attempt ran for so long that its ID can no longer be deduplicated."""
+    request = query.request
+    return (
+        request is not None
+        and query.attempt == 1
+        and request.created_us < now_us - REQUEST_HORIZON_US
+    )
+
+
+def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest:
+    offset_s = (request.created_us - time_us) // 1_000_000
+    return InvalidRequest(
+        f"The request ID is dated {abs(offset_s)} s {'after' if offset_s > 0 else 'before'} the"
+        " cluster's time. Generate a new ID for each query, and check the client's clock."
+    )
+
+
+def _needs_idempotency_record(query: Query, evaluated: Evaluated) -> bool:
+    """Return whether a query without writes still needs a log entry to record its request ID.
+
+    An earlier attempt of a retried request may still arrive. Without the record it would be
+    evaluated, and could write after the client received a response saying that nothing was written.
+    A caller without a privilege to write needs no record, and must not be able to fill the log.
+    """
+    return query.request is not None and query.attempt > 1 and evaluated.effects.may_write

@@ -1,0 +1,289 @@
+"""The leader's tip: the applied state plus every later log entry.
+
+Writes are evaluated at the tip so that each one sees all earlier writes, whether or not they have
+committed (safety rule 2 in `docs/internals/safety.md`). A view of the tip combines a store reader
+with an overlay of the unapplied entries. The applied index is read through that same reader, so the
+two always fit together. The reader is released when entries are applied or the batch ends.
+
+Note: `append` and `add` are called only for this member's own proposals. Entries that Raft appends
+itself (the first entry of a term, configuration changes) appear as gaps and contain no writes.
+"""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Protocol
+
+from faunadb.errors import FaunaError, QuotaExceeded
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
+from faunadb.node.leader.leader import Evaluated, KnownRequest
+from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.internal_error import INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader
+from faunadb.node.query.program_cache import is_large
+from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import Query
+from faunadb.node.run_queue import Work
+from faunadb.ports import Clock
+from faunadb.raft.entries import Index, Term
+from faunadb.store.catalog.usage import exceeded_quota
+from faunadb.store.history.mvcc_gc import RemovalPlanner
+from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.replicated.idempotency import RequestTable, is_eviction_overdue
+from faunadb.store.replicated.metadata import read_metadata
+from faunadb.store.replicated.overlay import Overlay
+from faunadb.store.schema import SchemaCache
+from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import (
+    Effects,
+    ReadSet,
+    Writes,
+    changes_schema,
+    seal,
+    seal_in_parts,
+)
+
+# Time limits for one scan for expired history and one step of an index build. They block the event
+# loop, and each page may need a disk read.
+BACKGROUND_STEP_S_MAX = 0.005
+SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
+EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
+EvaluationDone = Callable[[Evaluated | FaunaError], None]
+
+
+class Workers(Protocol):
+    """Worker processes for long queries. Implemented in `node/workers/pool.py`."""
+
+    def write(
+        self, query: Query, ts: int, term: int, deadline_s: float, done: EvaluationDone
+    ) -> None:
+        """Evaluate a write against the applied state. The effects record which state was used."""
+        ...
+
+    def read(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[QueryResponse | FaunaError], None],
+    ) -> None:
+        """Evaluate a read-only query at `ts`."""
+        ...
+
+    def cancel(self, query: Query) -> None:
+        """Fail the job of this very `query` object, if there is one, and free its worker."""
+        ...
+
+
+class LeaderTip:
+    """The implementation of `leader.Tip` for one term.
+
+    `when_stored` runs work once the applied entries are in the store. `generate_id` returns a new
+    document ID for a time in microseconds.
+    """
+
+    def __init__(
+        self,
+        *,
+        term: Term,
+        kv: KeyValue,
+        overlay: Overlay,
+        engine: QueryEngine,
+        workers: Workers,
+        clock: Clock,
+        when_stored: Callable[[Work], None],
+        generate_id: Callable[[int], int],
+    ) -> None:
+        self._term, self._kv, self._overlay = term, kv, overlay
+        self._engine, self._workers, self._generate_id = engine, workers, generate_id
+        self._clock = clock
+        self._when_stored = when_stored  # workers see only what is in the store
+        self._schemas = SchemaCache()
+        self._removals = RemovalPlanner(
+            lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
+        )
+        self._next_sweep_s = 0.0
+        self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
+        self._open_view: _TipView | None = None
+        # The writes that count against a storage quota and are not in the store yet.
+        self._claims: deque[tuple[int, int, int]] = deque()  # (log index, database, bytes)
+        self._claimed_bytes = Counter[int]()
+
+    def evaluate(self, query: Query, ts: int) -> Evaluated:
+        if is_large(query):
+            raise OverBudget
+        reader = self._metered(self._view().tip)
+        response, effects = self._engine.execute_with_effects(
+            query, self._root(reader, reader, ts), reader.budget, self._overlay.last, self._term
+        )
+        self._overlay.add_dead_ranges(effects)
+        return Evaluated(response, effects)
+
+    def background_step(
+        self, ts: int, *, may_grow: bool, may_remove: bool
+    ) -> Evaluated | RemoveVersions | None:
+        try:
+            built = self._build_index(ts) if may_grow else None
+            if built is not None or not may_remove:
+                return built
+            if (eviction := self._evict_requests(ts)) is not None:
+                return eviction
+            return self._remove_history(ts)
+        except OverBudget:
+            return None  # A large schema is being loaded. The next step continues that.
+
+    def _remove_history(self, ts: int) -> RemoveVersions | None:
+        """Plan the next slice of the sweep. It pauses between slices unless it is behind."""
+        if self._clock.monotonic_s() < self._next_sweep_s:
+            return None
+        command = self._removals.next(self._view().tip, ts, self._is_late(BACKGROUND_STEP_S_MAX))
+        if not self._removals.is_behind:
+            self._next_sweep_s = self._clock.monotonic_s() + SWEEP_STEP_PAUSE_S
+        return command
+
+    def _evict_requests(self, ts: int) -> Evaluated | None:
+        """Return an empty transaction if expired idempotency records are waiting for one.
+
+        Only transactions evict them, and clients may have stopped writing.
+        """
+        view = self._view()
+        if self._eviction_index > view.applied_index or not is_eviction_overdue(view.reader, ts):
+            return None
+        self._eviction_index = self._overlay.last[1] + 1
+        return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
+
+    def _build_index(self, ts: int) -> Evaluated | None:
+        """Run one step of an index build. The step limits its own reads."""
+        tip = self._view().tip
+        try:
+            root = self._root(tip, self._metered(tip), ts)
+            view = root.catalog.advance_index_build(self._is_late(BACKGROUND_STEP_S_MAX))
+            if view is not None:
+                return Evaluated(EMPTY_RESPONSE, view.effects(self._overlay.last, self._term))
+        except INTERNAL_ERRORS as error:
+            # Index builds evaluate computed fields. A bug there must not crash every new leader.
+            self._engine.on_internal_error(error)
+        return None
+
+    def evaluate_in_worker(
+        self, query: Query, ts: int, deadline_s: float, done: EvaluationDone
+    ) -> None:
+        def on_result(outcome: Evaluated | FaunaError) -> None:
+            if isinstance(outcome, Evaluated):
+                self._overlay.add_dead_ranges(outcome.effects)
+            done(outcome)
+
+        self._when_stored(lambda: self._workers.write(query, ts, self._term, deadline_s, on_result))
+
+    def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
+        effects = evaluated.effects
+        base = effects.base[1]
+        window = self._overlay.window
+        return (
+            effects.leader_term == term
+            and window.covers(base)
+            and not window.conflicts(effects.reads, base)
+        )
+
+    def expired(self, evaluated: Evaluated, ts: int) -> bool:
+        valid_before = evaluated.effects.valid_before
+        return valid_before is not None and ts >= valid_before
+
+    def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
+        view = self._view()
+        while self._claims and self._claims[0][0] <= view.applied_index:
+            _, database, size_bytes = self._claims.popleft()
+            self._claimed_bytes[database] -= size_bytes
+            if not self._claimed_bytes[database]:
+                del self._claimed_bytes[database]
+        exceeded = exceeded_quota(view.reader, effects, self._claimed_bytes)
+        if exceeded is None:
+            return None
+        return QuotaExceeded(
+            f"The write of {effects.stored_bytes} bytes was rejected, because {exceeded[1]} bytes"
+            f" of the storage quota of {exceeded[0]} bytes are in use. Delete data and wait until"
+            " its history has expired, or ask an administrator to raise the quota."
+        )
+
+    def claim_quotas(self, index: Index, effects: Effects) -> None:
+        size_bytes = effects.stored_bytes
+        for database, _ in effects.quotas:
+            self._claims.append((index, database, size_bytes))
+            self._claimed_bytes[database] += size_bytes
+
+    def seal(self, evaluated: Evaluated, ts: int) -> Writes:
+        return seal(evaluated.effects, ts)
+
+    def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        for part in seal_in_parts(evaluated.effects, ts):
+            self._overlay.stage(part)
+            yield part
+
+    def append(self, index: Index, payload: Command | None) -> None:
+        while self._overlay.last[1] + 1 < index:
+            self._overlay.append((self._term, self._overlay.last[1] + 1), None)
+        self._overlay.append((self._term, index), payload)
+
+    def add(self, index: Index, transaction: Transaction) -> None:
+        if index != self._overlay.last[1]:
+            self.append(index, None)
+        self._overlay.extend(transaction)
+        if changes_schema(transaction.writes):
+            self._schemas.forget_latest()
+
+    def find(self, query: Query) -> KnownRequest | None:
+        assert query.request is not None
+        known = self._overlay.find_request(self._view().requests, query.request)
+        return None if known is None else KnownRequest(known.response)
+
+    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
+        return fill_txn_time(response, ts)
+
+    @property
+    def is_open(self) -> bool:
+        return self._overlay.open_for_clients
+
+    def end_view(self) -> None:
+        if self._open_view is not None:
+            self._open_view.close()
+            self._open_view = None
+
+    def close(self) -> None:
+        self.end_view()
+        self._engine.forget_uncommitted()
+
+    def _root(self, reader: Reader, schema_reader: Reader, ts: int) -> QueryView:
+        """Return a view of the tip, in the root database. Both readers must read the tip."""
+        schema_of = partial(self._schemas.latest, schema_reader, ts=ts)
+        known_dead = self._overlay.dead_ranges
+        return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
+
+    def _metered(self, reader: Reader) -> MeteredReader:
+        return MeteredReader(reader, self._clock.monotonic_s)
+
+    def _is_late(self, seconds: float) -> Callable[[], bool]:
+        """Return a function that reports whether `seconds` have passed since this call."""
+        now_s = self._clock.monotonic_s
+        until_s = now_s() + seconds
+        return lambda: now_s() >= until_s
+
+    def _view(self) -> "_TipView":
+        if self._open_view is None:
+            self._open_view = _TipView(self._kv, self._overlay)
+            self._overlay.prune(self._open_view.applied_index)
+        return self._open_view
+
+
+class _TipView:
+    """An open store reader (`reader`) and the overlay on top of it (`tip`)."""
+
+    def __init__(self, kv: KeyValue, overlay: Overlay) -> None:
+        self._context = kv.read()
+        self.reader: Reader = self._context.__enter__()
+        self.tip = overlay.over(self.reader)
+        self.requests = RequestTable(self.reader)
+        self.applied_index = read_metadata(self.reader).applied[1]
+
+    def close(self) -> None:
+        self._context.__exit__(None, None, None)

@@ -1,0 +1,109 @@
+"""The internal form of a client request: its body, its limits and its caller.
+
+The body is kept as received, so forwarding does not re-encode it and every member decodes the same
+bytes. Monotonic clocks are not comparable between members, so a query carries its remaining timeout
+instead of a deadline (safety rule 6 in `docs/internals/safety.md`).
+
+Note: these structs are sent between members as arrays. Add new fields only at the end.
+"""
+
+from collections.abc import Callable
+
+import msgspec
+
+from faunadb.errors import FaunaError
+from faunadb.fql.auth.credentials import SecretClaim
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.fql.wire.exports import ExportRequest
+from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
+
+ATTEMPTS_DEFAULT = 5
+HOLD_WITHOUT_LEADER_S = 5.0
+CANCELLED = (
+    "The query was cancelled because its client disconnected or its root secret was revoked. "
+    "Nothing was applied."
+)
+
+
+class Caller(msgspec.Struct, frozen=True, array_like=True):
+    """The credentials of a request and the database that it addresses.
+
+    The caller holds either the root secret or an unverified `claim`. `QueryEngine.enter` verifies
+    the claim and resolves the database where the query is evaluated. Until then the caller has no
+    privileges, and `role` is "", which matches no role.
+    """
+
+    role: str = "admin"  # for the root secret: admin, server, ..., @role/Name or @doc/Coll/ID
+    path: tuple[str, ...] = ()  # database names, relative to the secret's database
+    claim: SecretClaim | None = None
+    requested_role: str = ""  # the role suffix of a claim's scoped secret, in the form of `role`
+    ignores_limits: bool = False  # only for the root secret with the scope `@unlimited`
+
+
+class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
+    """A request for one page of events from the event source `token`.
+
+    `start` is the (timestamp, ordinal) position to resume after. If it is None, the page starts at
+    the token's own time. A `page_size` of 0 only opens the source.
+
+    `changes` lists the (timestamp, ordinal, document ID) changes that a live stream was notified
+    of. If it is None, the changes are read from history.
+    """
+
+    token: str
+    page_size: int
+    start: tuple[int, int] | None = None
+    stream: bool = False
+    changes: tuple[tuple[int, int, int], ...] | None = None
+
+
+class OpenedStream(msgspec.Struct, frozen=True):
+    """The key range that a stream must subscribe to, and its (timestamp, ordinal) start position.
+
+    With `by_id`, the stream's positions are those of `changes.ordered_by_id`.
+    """
+
+    start: bytes
+    end: bytes
+    position: tuple[int, int]
+    by_id: bool = False
+
+
+class Query(msgspec.Struct, frozen=True, array_like=True):
+    """A query, feed request or schema request whose headers the HTTP server has validated."""
+
+    body: bytes  # JSON: {"query": …, "arguments": …}
+    format: str = "tagged"  # tagged | simple | decorated
+    caller: Caller = Caller()
+    timeout_ms: int = 120_000  # counted from arrival; forwarding reduces it to the remainder
+    last_txn_ts: int = 0
+    attempts_max: int = ATTEMPTS_DEFAULT
+    typecheck: bool = False
+    request: RequestId | None = None
+    attempt: int = 1  # above 1, an earlier attempt may still be in flight
+    feed: FeedRequest | None = None  # set for a feed request, whose `body` is empty
+    schema: SchemaRequest | None = None  # set for a schema API request
+    hints: bool = False  # include performance hints in the summary
+    typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
+    # A read that only checks a secret. It sees every committed write, but gets no timestamp of its
+    # own, so it can cause no log entry. Its `txn_ts` must not reach a client.
+    is_probe: bool = False
+    tenant: Tenant = ROOT_TENANT  # set by the member that received the request
+    source: str = ""  # the client's IP address, for the audit log
+    max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
+    export: ExportRequest | None = None  # set for an export request, whose `body` is empty
+    is_import: bool = False  # `body` is that of a request to `/import/1`
+
+
+class NotReadOnly(Exception):
+    """A query that was routed as a read must be rerouted to the leader.
+
+    Either it was classified with an outdated schema and does write at its read point, or it needs a
+    new document ID.
+    """
+
+
+Outcome = QueryResponse | FaunaError  # an FQL error is a response, not a FaunaError
+Reply = Callable[[Outcome], None]
+Cancel = Callable[[], None]  # stops a query whose client has gone; it still gets its reply

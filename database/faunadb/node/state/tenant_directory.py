@@ -1,0 +1,79 @@
+"""The resolution of callers to tenants, from the member's applied state.
+
+A tenant decides only how a request is scheduled and limited, never what it may do. The result is
+cached until a database or a key changes.
+"""
+
+from collections.abc import Callable, Iterable
+from zlib import crc32
+
+from faunadb.cache import SizedCache, text_bytes
+from faunadb.errors import Unauthorized
+from faunadb.fql.auth.database_scope import select_database
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.model.schema import Schema, SystemCollection
+from faunadb.model.values import Ref
+from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.metered_reader import MeteredReader
+from faunadb.node.requests import Caller
+from faunadb.node.tenants.tenant import UNVERIFIED, Tenant, tenant_of
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.ports import KeyValue, Reader
+
+CACHED_BYTES_MAX = 4 * 1024 * 1024
+_WATCHED = frozenset(
+    int(coll).to_bytes(4, "big") for coll in (SystemCollection.DATABASE, SystemCollection.KEY)
+)
+
+
+class TenantDirectory:
+    """Finds the tenants of callers in the store `kv`."""
+
+    def __init__(self, kv: KeyValue) -> None:
+        self._kv = kv
+        self._tenants = SizedCache[Caller, Tenant](CACHED_BYTES_MAX)
+
+    def find(self, caller: Caller, last_ts: Callable[[], int]) -> Tenant:
+        """Return the tenant of `caller`, or `UNVERIFIED`.
+
+        `last_ts` brings the store up to date and returns its time. A known caller does not need it.
+        """
+        tenant = self._tenants.get(caller)
+        if tenant is None:
+            try:
+                tenant = self._resolve(caller, last_ts())
+            except Unauthorized:
+                return UNVERIFIED
+            payload = b"" if caller.claim is None else caller.claim.payload
+            size_bytes = text_bytes(caller.role, caller.requested_role, *caller.path) + len(payload)
+            self._tenants.put(caller, tenant, size_bytes)
+        return tenant
+
+    def applied(self, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
+        """Forget all tenants if transactions wrote a database or a key."""
+        if self._tenants and not _WATCHED.isdisjoint([key[keys.OWNER] for key, _ in writes]):
+            self._tenants.clear()
+
+    def _resolve(self, caller: Caller, ts: int) -> Tenant:
+        with self._kv.read() as reader:
+            try:
+                # Only the keys are metered. Limits must not depend on the load of the machine.
+                return _tenant(MeteredReader(reader, lambda: 0.0), caller, caller.path, ts)
+            except OverBudget:
+                # The secret's own database has every limit that its holder cannot change.
+                return _tenant(reader, caller, (), ts)
+
+
+def _tenant(reader: Reader, caller: Caller, path: tuple[str, ...], ts: int) -> Tenant:
+    root = QueryEngine.view(reader, lambda scope: Schema(scope, 0, {}, {}, {}), ts, lambda _: 0)
+    claim = caller.claim
+    if claim is not None and claim.kind == "jwt":  # its signature has been verified
+        database = root.database(claim.database)
+        return (
+            UNVERIFIED if database is None else tenant_of(database.ancestors, crc32(claim.payload))
+        )
+    view, secret = select_database(root, claim, path)
+    if secret is None:
+        return tenant_of(view.ancestors, 0, is_limited=not caller.ignores_limits)
+    owner = secret.data.get("document")  # all tokens of one identity have one share
+    return tenant_of(view.ancestors, owner.id if isinstance(owner, Ref) else secret.id)

@@ -1,0 +1,1 @@
+"""The logs and reports that a member produces for its administrator."""

@@ -1,0 +1,1 @@
+"""Background work on the data directory: snapshots, compaction, scrubbing and WAL reads."""

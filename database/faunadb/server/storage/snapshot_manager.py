@@ -1,0 +1,228 @@
+"""Background tasks that take, send and install snapshots, and compact and scrub the state.
+
+`SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
+steps (copying, hashing, verifying) on one dedicated thread, so they never overlap and never block
+the event loop. Snapshots are sent to one member at a time.
+
+Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
+The member has already closed its read views, and every other reader runs on the snapshot thread.
+"""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Protocol
+
+from faunadb.disk.directory import DataDirectory
+from faunadb.disk.flusher import Flusher
+from faunadb.disk.snapshots import Snapshot
+from faunadb.errors import Corrupt
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.ports import Files, Log, Verdict, WriteCost
+from faunadb.raft.entries import Index, MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot, Token
+from faunadb.server.storage.compactor import Pause
+from faunadb.server.storage.scrubber import Scrubber, VerifyHash
+from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
+from faunadb.store.keyspace.ports import KeyValue, Reader
+
+COMPACTION_STEP_S = 0.002  # the time that one step may read, and the pause after it
+OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
+
+
+class Transfer(Protocol):
+    """Sends a snapshot over a dedicated connection and returns whether the peer stored it."""
+
+    def __call__(self, to: MemberId, snapshot: Snapshot) -> Awaitable[bool]: ...
+
+
+class SnapshotManager:
+    """The server's implementation of `SnapshotService`. `run` must be running as a task.
+
+    `transfer` is None for a member without peers. `swapped` receives the new state after an
+    install. `act` runs a callback in the member's context. `on_fatal` must end the process.
+    """
+
+    def __init__(
+        self,
+        directory: DataDirectory,
+        files: Files,
+        log: Log,
+        flusher: Flusher,
+        *,
+        transfer: Transfer | None,
+        swapped: Callable[[KeyValue], None],
+        verify_hash: VerifyHash,
+        act: Callable[[Callable[[], None]], None],
+        on_fatal: Callable[[BaseException], None],
+        log_mib_min: int | None = None,
+    ) -> None:
+        log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
+        self.policy = SnapshotPolicy(directory, files, log, log_bytes_min=log_bytes_min)
+        self._directory, self._flusher = directory, flusher
+        self._transfer, self._swapped = transfer, swapped
+        self._act, self._on_fatal = act, on_fatal
+        self._executor = ThreadPoolExecutor(1, "snapshots")
+        self._scrubber = Scrubber(lambda: directory.engine, verify_hash)
+        self._has_work = asyncio.Event()
+        self._take_requests: list[asyncio.Future[bool]] = []
+        self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
+        self._restarts = asyncio.Queue[Token]()  # bounded by Raft: one install at a time
+
+    # ------------------------------------------------------------ SnapshotService
+
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        """Queue a transfer. `done` is called once, with whether the peer stored the snapshot."""
+        try:
+            self._sends.put_nowait((request, done))
+        except asyncio.QueueFull:
+            done(False)  # noqa: FBT003 - the callback takes a positional flag
+
+    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
+        """Start replacing the state with a received snapshot. `done` is called after the swap."""
+        self.policy.begin_install(meta, done)
+
+    @property
+    def stage(self) -> SnapshotStage:
+        return self.policy.stage
+
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
+        """Start pending snapshot work. Return the last index that may leave the in-memory log."""
+        result = self.policy.tick(applied, may_start=may_start)
+        if result.has_work:
+            self._has_work.set()
+        return result.evict_through
+
+    def may_write(self, *, only_deletes: bool) -> bool:
+        return self.policy.may_write(only_deletes=only_deletes)
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        return self.policy.check(cost, only_deletes=only_deletes)
+
+    def has_room(self, cost: WriteCost) -> bool:
+        return self.policy.has_room(cost)
+
+    # ------------------------------------------------------------ for the server
+
+    def restart_recorded(self, token: Token) -> None:
+        """Continue an install after the WAL has persisted its restart record."""
+        self._restarts.put_nowait(token)
+
+    @property
+    def sending(self) -> MemberId:
+        """The member that is receiving a snapshot, or 0."""
+        return self.policy.sending_to
+
+    def newest(self) -> SnapshotMeta | None:
+        """Return the metadata of the newest retained snapshot, if there is one."""
+        snapshot = self._directory.snapshots.newest()
+        return snapshot.meta if snapshot is not None else None
+
+    async def read_state(self, work: Callable[[Reader], None]) -> None:
+        """Run `work` on the snapshot thread, where the state cannot be closed under it."""
+
+        def read() -> None:
+            with self._directory.engine.read() as reader:
+                work(reader)
+
+        await asyncio.get_running_loop().run_in_executor(self._executor, read)
+
+    async def take_now(self) -> bool:
+        """Take a snapshot of the applied state, unless the newest one is already up to date.
+
+        Return False if disk space is too low, the state grew too fast to be copied, or a received
+        snapshot is being installed.
+        """
+        request: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._take_requests.append(request)
+        self._has_work.set()
+        return await request
+
+    # ------------------------------------------------------------ background tasks
+
+    async def run(self) -> None:
+        """Run the background tasks until cancelled. Corruption and I/O errors are fatal."""
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.TaskGroup() as group:
+                for work in (
+                    self._take_loop(loop),
+                    self._send_loop(),
+                    self._install_loop(loop),
+                    self._scrubber.run(self._executor),
+                ):
+                    group.create_task(self._report_fatal_errors(work))
+        finally:
+            self._directory.snapshots.stop()
+            self._executor.shutdown(wait=True)
+
+    async def _take_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        while True:
+            await self._has_work.wait()
+            self._has_work.clear()
+            requests, self._take_requests = self._take_requests, []
+            plan, result = self.policy.plan_work(requested=bool(requests)), None
+            if plan.drop_older:
+                await loop.run_in_executor(self._executor, self.policy.drop_older)
+            if plan.take:
+                result = await loop.run_in_executor(self._executor, self.policy.take)
+            if plan.compact:
+                await self._compact(loop)
+            for request in requests:
+                if not request.done():
+                    request.set_result(result is not None)
+            if not self._take_requests:
+                # Ticks during the work saw stale sizes. Let the next tick decide again.
+                self._has_work.clear()
+
+    async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
+        until_s = 0.0
+
+        def is_late() -> bool:
+            return time.monotonic() >= until_s
+
+        for step in self.policy.compact(lambda: bool(self._take_requests), is_late):
+            if step is Pause.YIELD:
+                await asyncio.sleep(COMPACTION_STEP_S)
+            elif step is Pause.SWITCHED:
+                await asyncio.sleep(OLD_STATE_GRACE_S)
+                await loop.run_in_executor(self._executor, self._remove_old_state)
+            else:
+                await loop.run_in_executor(self._executor, step)
+            until_s = time.monotonic() + COMPACTION_STEP_S
+
+    async def _send_loop(self) -> None:
+        while True:
+            request, done = await self._sends.get()
+            snapshot = self.policy.find(request)
+            if snapshot is None:
+                await self.take_now()
+                snapshot = self.policy.find(request)
+            ok = False
+            if snapshot is not None and self._transfer is not None:
+                self.policy.begin_send(request.to, snapshot)
+                try:
+                    ok = await self._transfer(request.to, snapshot)
+                finally:
+                    self.policy.end_send()
+            self._act(partial(done, ok))
+
+    async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        while True:
+            token = await self._restarts.get()
+            built = await loop.run_in_executor(self._executor, self.policy.build_state, token)
+            self._act(partial(self.policy.swap_state, token, built, self._swapped))
+            self.policy.end_install(token)
+            await loop.run_in_executor(self._executor, self._remove_old_state)
+
+    def _remove_old_state(self) -> None:
+        with self._flusher.paused():  # the flusher may be syncing the engine that is closed here
+            self.policy.remove_old()
+
+    async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:
+        try:
+            await work
+        except (Corrupt, OSError) as error:
+            self._on_fatal(error)

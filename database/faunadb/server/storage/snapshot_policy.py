@@ -1,0 +1,419 @@
+"""Snapshot policy: when a member takes, drops and installs snapshots, and compacts its log.
+
+`SnapshotPolicy` holds the decisions and the state behind them. It is synchronous and uses no
+threads, event loop or clock, so the same code can run under the simulator. The driver
+(`SnapshotManager` in the server) decides where and when each step runs:
+
+    take      `tick` reports pending work -> `plan_work` -> `drop_older` -> `take`
+    compact   `tick` reports pending work -> `plan_work` -> the steps of `compact` -> `remove_old`
+    send      `find` (after `take`, if it finds nothing) -> `begin_send` -> `end_send`
+    install   `begin_install` -> the WAL persists the restart record -> `build_state`
+              -> `swap_state` -> `end_install` -> `remove_old`
+
+The member can crash after any install step. The order of the steps keeps the data directory
+recoverable (safety rule 17 in `docs/internals/safety.md`).
+
+Invariants: `drop_older`, `take`, `finish_take`, `build_state` and `remove_old` block on disk I/O.
+They may run on another thread, but only one at a time. All other methods run on the member's event
+loop.
+"""
+
+import errno
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from faunadb.disk.directory import BuiltState, DataDirectory
+from faunadb.disk.live_state import STEP_PAIRS_MAX
+from faunadb.disk.ports import CopyAborted
+from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.space import Admission, Space, admit, last_reserve_bytes, room_needed
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.ports import Files, Log, LogRestart, Verdict, WriteCost
+from faunadb.raft.entries import Index, MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot, Token
+from faunadb.server.storage.compactor import Compactor, Pause, Step
+from faunadb.store.keyspace.ports import KeyValue
+from faunadb.store.replicated.metadata import read_metadata
+
+# Log entries kept in memory: enough for a follower of a busy cluster to catch up after ten
+# seconds without reading the WAL.
+LOG_ENTRIES_KEPT = 50_000
+SAMPLE_INTERVAL_BYTES = 1024 * 1024
+COMPACTION_RETRY_TICKS = 600  # the pause before a failed automatic compaction is tried again
+SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
+
+
+@dataclass(frozen=True)
+class TickResult:
+    """The outcome of `SnapshotPolicy.tick`."""
+
+    evict_through: Index  # entries up to this index may leave the in-memory log
+    has_work: bool  # the driver should call `plan_work` soon
+
+
+@dataclass(frozen=True)
+class WorkPlan:
+    """The blocking steps to run next, in the order of the fields."""
+
+    drop_older: bool = False
+    take: bool = False
+    compact: bool = False  # never together with `take`
+
+
+@dataclass(frozen=True)
+class TakeResult:
+    """The outcome of a successful `SnapshotPolicy.take`."""
+
+    snapshot: Snapshot | None  # None if the newest snapshot was already up to date
+    corrupt: tuple[str, ...]  # one message for each retained snapshot that failed verification
+
+
+class SnapshotPolicy:
+    """The snapshot decisions of one member, for one process lifetime.
+
+    `entries_kept` is the number of applied entries that stay in memory. `log_bytes_min` is the
+    least amount of log that makes a snapshot due, which by default depends on the volume. They and
+    `compaction_step_pairs` can be lowered for small test workloads.
+    """
+
+    def __init__(
+        self,
+        directory: DataDirectory,
+        files: Files,
+        log: Log,
+        *,
+        entries_kept: int = LOG_ENTRIES_KEPT,
+        log_bytes_min: int | None = None,
+        compaction_step_pairs: int = STEP_PAIRS_MAX,
+    ) -> None:
+        self._directory, self._files, self._log = directory, files, log
+        self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
+        self.admission: Admission | None = None  # None until the first tick
+        self.sending_to = MemberId(0)  # 0 when no transfer is in progress
+        self._sending_index: Index | None = None
+        self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
+        self._install_count = 0
+        self._is_taking = False
+        self._may_start = False  # the due work may run now
+        self._is_dropping = False
+        self._has_old_state = False  # a replaced state has not been deleted yet
+        self.compactor = Compactor(directory, step_pairs=compaction_step_pairs)
+        self._compaction_pause_ticks = 0
+        self._wanted_bytes = 0  # the room that writes have asked for since the last tick
+        self._compacted_through = Index(0)
+        # The state's `written_bytes` when the newest snapshot was taken.
+        self._snapshot_written_bytes = -self._inherited_log_bytes()
+        # Samples of (applied index, `written_bytes` at that index), oldest first.
+        self._samples = deque[tuple[Index, int]]([(Index(0), 0)])
+
+    def _inherited_log_bytes(self) -> int:
+        """Return the size of the log that earlier processes wrote after the newest snapshot.
+
+        Without it, a member that restarts often would never take a snapshot or compact its log.
+        """
+        newest = self._directory.snapshots.newest()
+        return self._directory.wal.bytes_after(newest.id.index if newest else Index(0))
+
+    # ------------------------------------------------------------ periodic decisions
+
+    @property
+    def stage(self) -> SnapshotStage:
+        """Whether a snapshot or a compaction is in progress, due, or neither."""
+        if self._is_taking or self.compactor.is_running:
+            return SnapshotStage.TAKING
+        is_due = self._is_snapshot_due() or self._is_compaction_due()
+        return SnapshotStage.DUE if is_due else SnapshotStage.IDLE
+
+    @property
+    def is_taking(self) -> bool:
+        return self._is_taking
+
+    def tick(self, applied: Index, *, may_start: bool) -> TickResult:
+        """Measure the disk, compact the WAL, and report whether blocking work is pending.
+
+        `may_start` is the snapshot scheduler's permission. Due work starts without it if the log
+        is too long or disk space is too short to wait.
+        """
+        admission = self.admission = admit(
+            self._measure(applied),
+            was_refusing=not self.may_write(only_deletes=False),
+            log_bytes_min=self._log_bytes_min,
+        )
+        self._wanted_bytes = self._directory.snapshots.refused_bytes = 0
+        self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
+        self._compact_log(applied, admission)
+        compactor = self.compactor
+        if compactor.is_requested and not (admission.compaction_fits or admission.space.is_busy):
+            compactor.fail(
+                f"the new state file needs {admission.space.packed} bytes, but only "
+                f"{admission.space.free} are free; expand the volume or delete data"
+            )
+        is_due = self._is_snapshot_due() or self._is_compaction_due()
+        self._may_start = is_due and (may_start or not admission.may_wait)
+        return TickResult(self._evict_through(applied), self._may_start or self._must_drop_older())
+
+    def may_write(self, *, only_deletes: bool) -> bool:
+        """Return whether the volume has space for deletes or for all writes (safety rule 21)."""
+        admission = self.admission
+        return admission is None or (admission.deletes if only_deletes else admission.available > 0)
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        """Decide about writes since the last tick. After `WAIT`, the next tick makes room."""
+        if self.admission is None:
+            return Verdict.FITS
+        verdict = self.admission.check(cost, only_deletes=only_deletes)
+        if verdict is Verdict.WAIT:
+            self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
+        return verdict
+
+    def has_room(self, cost: WriteCost) -> bool:
+        """Return whether `check` would accept any writes of this cost."""
+        admission = self.admission
+        return admission is None or admission.check(cost, only_deletes=False) is Verdict.FITS
+
+    def _compact_log(self, applied: Index, admission: Admission) -> None:
+        snapshots = self._directory.snapshots
+        through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))
+        if self._sending_index is not None and not admission.space.wanted:
+            # Keep the entries that the receiver needs after its snapshot. Once writes have to wait
+            # for space, they take priority and the receiver gets another snapshot.
+            through = min(through, self._sending_index)
+        if through:
+            self._compacted_through = max(self._compacted_through, through)
+            self._log.compact(through)
+
+    def _is_snapshot_due(self) -> bool:
+        admission, snapshots = self.admission, self._directory.snapshots
+        if admission is None or (admission.is_short and snapshots.is_receiving):
+            return False
+        newest = snapshots.newest()
+        # A corrupt snapshot was discarded, and the log before it is gone.
+        has_gap = (newest.id.index if newest else 0) < self._compacted_through
+        return admission.snapshot_due or (has_gap and admission.snapshot_fits)
+
+    def _is_compaction_due(self) -> bool:
+        admission = self.admission
+        if admission is None or admission.space.is_busy:
+            return False
+        is_requested = self.compactor.is_requested and admission.compaction_fits
+        return admission.compaction_due or (is_requested and not self._is_snapshot_urgent())
+
+    def _is_snapshot_urgent(self) -> bool:
+        admission = self.admission
+        assert admission is not None
+        return admission.is_short and admission.snapshot_due and not admission.compaction_due
+
+    def _must_drop_older(self) -> bool:
+        """Return whether space is short and the log cannot be compacted to the newest snapshot."""
+        snapshots = self._directory.snapshots
+        newest = snapshots.newest()
+        if self.admission is None or not self.admission.is_short or self._installs:
+            return False
+        through = snapshots.compaction_index(keep_fallback=False)
+        return newest is not None and through < newest.id.index
+
+    def _measure(self, applied: Index) -> Space:
+        directory, snapshots, wal = self._directory, self._directory.snapshots, self._directory.wal
+        # Read these before `free`, so that a file that is deleted in between is not missed.
+        is_busy = any(
+            (
+                self.stage is SnapshotStage.TAKING,
+                self._is_dropping,
+                self._has_old_state,
+                self._installs,
+                snapshots.is_receiving,
+            )
+        )
+        older_bytes, newest, readers = (
+            snapshots.older_bytes(),
+            snapshots.newest(),
+            snapshots.readers,
+        )
+        snapshot_index = newest.id.index if newest else Index(0)
+        snapshot_bytes = newest.manifest.data_bytes if newest else 0
+        free, usage = self._files.free_bytes(), directory.engine.usage()
+        capacity = free + usage.file_bytes + snapshot_bytes + older_bytes + wal.total_bytes()
+        if self.admission is not None and (is_busy or readers):
+            # Files that are being written or deleted are missing from the sum, or counted twice.
+            capacity = max(self.admission.space.capacity, capacity - older_bytes)
+        log_in_snapshot = wal.removable_bytes(min(applied, snapshot_index)) if newest else 0
+        log_applied = wal.removable_bytes(applied) - log_in_snapshot
+        written = directory.state.written_bytes() - self._snapshot_written_bytes
+        with directory.engine.read() as reader:
+            metadata = read_metadata(reader)
+        return Space(
+            capacity=capacity,
+            free=free,
+            state=usage,
+            packed=self.compactor.packed_bytes(),
+            segment=wal.segment_bytes,
+            key_bytes=metadata.key_bytes,
+            request_bytes=metadata.request_bytes,
+            snapshot=snapshot_bytes,
+            older_snapshot=older_bytes,
+            copied=snapshots.copied_bytes() if self._is_taking else self.compactor.copied_bytes(),
+            log_since_snapshot=max(written, log_applied),
+            log_in_snapshot=log_in_snapshot,
+            log_applied=log_applied,
+            wanted=max(self._wanted_bytes, snapshots.refused_bytes),
+            is_busy=is_busy,
+            may_snapshot=applied > snapshot_index,
+            may_compact=not self._compaction_pause_ticks,
+        )
+
+    def _evict_through(self, applied: Index) -> Index:
+        """Return the last index that exceeds the in-memory log's limit on entries or on bytes."""
+        samples, written = self._samples, self._directory.state.written_bytes()
+        if written - samples[-1][1] >= SAMPLE_INTERVAL_BYTES:
+            samples.append((applied, written))
+        while len(samples) > 1 and written - samples[1][1] >= LOG_MEMORY_BYTES:
+            samples.popleft()
+        index, written_at_index = samples[0]
+        by_size = index if written - written_at_index >= LOG_MEMORY_BYTES else 0
+        return Index(max(0, applied - self._entries_kept, by_size))
+
+    # ------------------------------------------------------------ taking
+
+    def plan_work(self, *, requested: bool = False) -> WorkPlan:
+        """Return the steps that the last tick calls for.
+
+        `requested` adds a snapshot that is not due, provided that the disk has space for it.
+        """
+        admission = self.admission
+        if admission is None:
+            return WorkPlan(take=requested)
+        compact = self._may_start and self._is_compaction_due() and not requested
+        take = self._may_start and self._is_snapshot_due() and not compact
+        take = take or (requested and admission.snapshot_fits)
+        self._may_start, self._is_dropping = False, self._must_drop_older()
+        return WorkPlan(self._is_dropping, take, compact)
+
+    def drop_older(self) -> None:
+        """Verify the retained snapshots, and remove all but the newest to free disk space."""
+        try:
+            self._directory.snapshots.drop_older()
+        finally:
+            self._is_dropping = False
+
+    def take(self) -> TakeResult | None:
+        """Run `begin_take` and `finish_take`. Return None if either of them gives up."""
+        return self.finish_take() if self.begin_take() else None
+
+    def begin_take(self) -> bool:
+        """Enter the `TAKING` stage. Return False if an install is about to replace the state."""
+        if self._installs:
+            return False
+        self._is_taking = True
+        return True
+
+    def finish_take(self) -> TakeResult | None:
+        """Copy the state, verify and prune the retained snapshots, and leave the `TAKING` stage.
+
+        Return None if the copy was aborted or the disk filled up. The snapshot then remains due.
+        Raises `Corrupt` if the copy fails verification, and OSError for other I/O errors.
+        """
+        try:
+            return self._copy_and_verify()
+        finally:
+            self._is_taking = False
+
+    def _copy_and_verify(self) -> TakeResult | None:
+        snapshots, engine = self._directory.snapshots, self._directory.engine
+        written = self._directory.state.written_bytes()
+        try:
+            snapshot = snapshots.take(engine)
+        except CopyAborted:
+            if not snapshots.is_stopping:  # during shutdown, leave the cleanup to the next start
+                snapshots.discard_partial()
+            return None
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            snapshots.discard_partial()
+            return None
+        self._snapshot_written_bytes = written
+        corrupt = snapshots.verify_all()
+        snapshots.prune()
+        return TakeResult(snapshot, tuple(corrupt))
+
+    # ------------------------------------------------------------ compacting
+
+    def compact(
+        self, is_snapshot_wanted: Callable[[], bool], is_late: Callable[[], bool]
+    ) -> Iterator[Step]:
+        """Yield the steps of a compaction. After `Pause.SWITCHED`, the driver calls `remove_old`.
+
+        The compaction gives way to an install, and to a snapshot that is requested or urgent.
+        """
+        install_count = self._install_count
+
+        def is_cancelled() -> bool:
+            is_installing = bool(self._installs) or self._install_count != install_count
+            return is_installing or is_snapshot_wanted() or self._is_snapshot_urgent()
+
+        if is_cancelled():
+            return
+        for step in self.compactor.run(is_cancelled, is_late):
+            self._has_old_state |= step is Pause.SWITCHED
+            yield step
+            if self._must_drop_older():
+                yield self.drop_older
+        if self.compactor.error:
+            self._compaction_pause_ticks = COMPACTION_RETRY_TICKS
+
+    def remove_old(self) -> None:
+        """Delete the state that a compaction or an install has replaced."""
+        self._directory.remove_old()
+        self._has_old_state = False
+
+    # ------------------------------------------------------------ sending
+
+    def find(self, request: SendSnapshot) -> Snapshot | None:
+        """Return a retained snapshot that satisfies `request`, or None if one must be taken."""
+        return self._directory.snapshots.find(request.index_min)
+
+    def begin_send(self, to: MemberId, snapshot: Snapshot) -> None:
+        """Record a transfer, so that compaction keeps the entries that follow `snapshot`."""
+        self.sending_to, self._sending_index = to, snapshot.id.index
+
+    def end_send(self) -> None:
+        """Record that the transfer has ended, successfully or not."""
+        self.sending_to, self._sending_index = MemberId(0), None
+
+    # ------------------------------------------------------------ installing
+
+    def begin_install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
+        """Submit the WAL restart record for a received snapshot that is already durable.
+
+        The record's token has a negative sequence number, which distinguishes it from Raft's
+        writes. When the WAL reports that token as persisted, pass it to `build_state`.
+        """
+        self._install_count += 1
+        token = Token(meta.id.term, -self._install_count)
+        self._installs[token.sequence] = (meta, done)
+        self._log.submit(LogRestart(token, meta.id))
+
+    def build_state(self, token: Token) -> BuiltState:
+        """Build a new state directory from the snapshot that is being installed."""
+        meta, _ = self._installs[token.sequence]
+        snapshots, files = self._directory.snapshots, self._files
+        size = max((snapshot.manifest.data_bytes for snapshot in snapshots.all()), default=0)
+        if files.free_bytes() < size + last_reserve_bytes(files.total_bytes()):
+            snapshots.drop_older(than=meta.id.index)
+        return self._directory.build_state(meta.id)
+
+    def swap_state(
+        self, token: Token, built: BuiltState, on_swapped: Callable[[KeyValue], None]
+    ) -> None:
+        """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
+        _, done = self._installs[token.sequence]
+        on_swapped(self._directory.swap_state(built))
+        self._snapshot_written_bytes = self._directory.state.written_bytes()
+        self._has_old_state = True
+        done()
+
+    def end_install(self, token: Token) -> None:
+        """Allow snapshots again. The driver then calls `remove_old`."""
+        del self._installs[token.sequence]

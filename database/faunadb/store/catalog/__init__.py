@@ -1,0 +1,1 @@
+"""Writes to the catalog: definitions, child databases, staged schemas and index builds."""

@@ -1,0 +1,121 @@
+"""The hierarchy of databases: number allocation, path resolution and deletion.
+
+Each database has a number, which is part of all its keys. Its definition is a `Database` document
+in its parent, with that number as the ID. A secret contains only the number, so each database also
+stores the list of its ancestors:
+
+    (number, INTERNAL, _ANCESTORS)    {"above": [numbers from the top down, without the root]}
+
+A database exists only while every definition on its path exists. Deleting one definition thus makes
+the whole subtree unreachable in a single transaction, and `history/mvcc_gc.py` removes its data
+later.
+
+Note: numbers are never reused, so a new database cannot see the remains of a deleted one.
+"""
+
+from collections.abc import Iterator
+
+from faunadb.model.schema import ROOT, SystemCollection
+from faunadb.model.values import Fields
+from faunadb.store.horizon import INTERNAL
+from faunadb.store.indexes.entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.writes.buffer import Buffer
+
+NUMBER_MAX = 2**32 - 1  # A database number takes four bytes in a key.
+_HIGHEST = 0  # The ID of the root's record {"highest": the last allocated number}.
+_ANCESTORS = 1  # The ID of the ancestor record in every other database.
+
+
+def allocate_database_number(buffer: Buffer) -> int:
+    """Allocate a number that no database has ever used."""
+    prefix = keys.document_prefix(ROOT, INTERNAL, _HIGHEST)
+    found = buffer.visible(prefix)
+    highest = 0 if found is None else mvcc.decode_fields(found.raw, found.ts).get("highest", 0)
+    assert isinstance(highest, int)
+    assert highest < NUMBER_MAX, "database numbers are exhausted"
+    buffer.write([(prefix, _entry({"highest": highest + 1}))])
+    return highest + 1
+
+
+def record_ancestors(buffer: Buffer, number: int, ancestors: list[int]) -> None:
+    """Record the ancestors of the new database `number`, so that its path can be resolved."""
+    buffer.write([(_ancestors_prefix(number), _entry({"above": [*ancestors]}))])
+
+
+def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
+    """Return the definitions from the top down to database `number`, or None if one is missing."""
+    record = buffer.visible(_ancestors_prefix(number))
+    if record is None:
+        return None
+    found = [buffer.visible(prefix) for prefix in _definition_prefixes(record, number)]
+    known = [version for version in found if version is not None]
+    return known if len(known) == len(found) else None
+
+
+def parent_of(reader: Reader, number: int) -> int:
+    """Return the number of a database's parent, or `ROOT` if its ancestors are not recorded."""
+    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    if record is None:
+        return ROOT
+    return keys.parse_document_prefix(_definition_prefixes(record, number)[-1])[0]
+
+
+def deleted_at(reader: Reader, number: int) -> int | None:
+    """Return when the database or an ancestor was deleted, in microseconds, or None if it exists.
+
+    0 means that the deletion is so old that its record has been garbage collected.
+    """
+    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    if record is None:
+        return 0
+    found = [
+        mvcc.newest(reader, prefix, keys.TS_MAX) for prefix in _definition_prefixes(record, number)
+    ]
+    deletion_times = [
+        0 if version is None else version.ts or 0
+        for version in found
+        if version is None or version.deleted
+    ]
+    return min(deletion_times, default=None)
+
+
+def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
+    """Yield the number and path of each database at `ts`: "" for the root, or "shop/orders/"."""
+    pending = [(ROOT, "")]
+    while pending:
+        number, path = pending.pop()
+        yield number, path
+        pending += [
+            (child, f"{path}{name}/") for child, name in child_databases(reader, number, ts)
+        ]
+
+
+def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int, str]]:
+    """Yield the number and name of each direct child of the database `parent` at `ts`."""
+    start = keys.collection_prefix(parent, SystemCollection.DATABASE)
+    for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
+        if found.live_at(ts):
+            name = str(mvcc.decode_fields(found.raw, found.ts)["name"])
+            yield keys.entry_doc_id(found.prefix), name
+
+
+def _definition_prefixes(record: Version, number: int) -> list[bytes]:
+    """Return the key prefixes of the definitions on the path to database `number`."""
+    ancestors = mvcc.decode_fields(record.raw, record.ts)["above"]
+    assert isinstance(ancestors, list)
+    scopes = [ROOT, *(item for item in ancestors if isinstance(item, int))]
+    return [
+        keys.document_prefix(scope, SystemCollection.DATABASE, child)
+        for scope, child in zip(scopes, [*scopes[1:], number], strict=True)
+    ]
+
+
+def _ancestors_prefix(number: int) -> bytes:
+    return keys.document_prefix(number, INTERNAL, _ANCESTORS)
+
+
+def _entry(data: Fields) -> Entry:
+    return Entry(mvcc.encode_version(data, None), None)

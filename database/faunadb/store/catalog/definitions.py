@@ -1,0 +1,183 @@
+"""The side effects of writing a definition: ID allocation, index creation and the schema version.
+
+When a collection is written, each new index shape gets an index ID. The index is built in the same
+transaction if the collection has at most `SYNC_BUILD_DOCUMENTS_MAX` documents. Otherwise its status
+is `building` and the leader fills it later (`index_backfill.py`). An ID is reused only after all
+data of its previous owner has been removed.
+
+Note: writing any definition other than a database, key, token or credential creates a new schema
+version, which conflicts with every transaction that read the old one (safety rule 13 in
+`docs/internals/safety.md`).
+"""
+
+from collections.abc import Collection, Container, Iterator, Sequence
+from itertools import count, islice
+
+from faunadb.errors import QueryError
+from faunadb.model.migration_steps import Step
+from faunadb.model.schema import (
+    INDEX_MIN,
+    USER_COLLECTION_MAX,
+    USER_COLLECTION_MIN,
+    CollectionDefinition,
+    IndexStatus,
+    SystemCollection,
+)
+from faunadb.model.values import Fields
+from faunadb.store.catalog.databases import allocate_database_number
+from faunadb.store.catalog.index_builds import save_build_position
+from faunadb.store.documents import decode_document
+from faunadb.store.horizon import history_floor
+from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries
+from faunadb.store.indexes.reuse import (
+    Backing,
+    ReusableIndexes,
+    backing_indexes,
+    staged_definition,
+    with_steps,
+)
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.schema import (
+    BACKING,
+    FLOOR,
+    STEPS,
+    bumps_schema,
+    collection_definition,
+    new_backing,
+    shapes,
+)
+from faunadb.store.writes.buffer import Buffer
+
+SYNC_BUILD_DOCUMENTS_MAX = 128
+
+
+def bump_schema_version(buffer: Buffer) -> None:
+    """Create a new schema version by writing the marker that is in every query's read set."""
+    marker = Entry(mvcc.encode_version(None, None), None)
+    buffer.write([(keys.schema_prefix(buffer.scope), marker)])
+
+
+def prepare_collection(
+    buffer: Buffer,
+    compute: Compute,
+    doc_id: int,
+    data: Fields,
+    steps: Sequence[Step] = (),
+    *,
+    staging: bool = False,
+) -> Fields:
+    """Return a collection's definition with the store's internal fields added.
+
+    New indexes are built immediately if the collection is small, and queued otherwise. `steps`
+    migrate the existing documents to the new definition.
+    """
+    before = stored_collection(buffer, doc_id)
+    reusable = ReusableIndexes(before, data, steps)
+    is_small = _count_documents(buffer, doc_id) <= SYNC_BUILD_DOCUMENTS_MAX
+    backing: dict[bytes, Backing] = {}
+    new_ids: set[int] = set()
+    for shape in shapes(data):
+        if shape.key in backing:
+            continue
+        found = reusable.find(shape, upgrade=is_small or staging)
+        if found is not None:
+            backing[shape.key] = found
+            continue
+        number = free_index_id(buffer, new_ids)
+        new_ids.add(number)
+        status = IndexStatus.COMPLETE if is_small else IndexStatus.BUILDING
+        backing[shape.key] = new_backing(shape, number, status)
+        if not is_small:
+            save_build_position(buffer, number, 0)
+    if steps and not staging:
+        reusable.check_unique_constraints(shapes(data), backing)
+    prepared: Fields = {**data, BACKING: list(backing.values())}
+    all_steps = with_steps(before, steps)
+    if all_steps:
+        prepared[STEPS] = all_steps
+    floor = _new_floor(doc_id, before, prepared, buffer.ts)
+    if floor:
+        prepared[FLOOR] = floor
+    if is_small and new_ids:
+        _build(buffer, compute, collection_definition(doc_id, prepared), new_ids)
+    return prepared
+
+
+def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) -> int:
+    """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
+    if coll == SystemCollection.DATABASE:
+        return allocate_database_number(buffer)
+    if not bumps_schema(coll):
+        raise AssertionError("the ids of secrets are generated, not allocated")
+    first = USER_COLLECTION_MIN if coll == SystemCollection.COLLECTION else 1
+    for number in count(first):
+        if number > USER_COLLECTION_MAX:
+            raise QueryError(
+                "invalid_request",
+                f"Cannot create the definition: all IDs up to {USER_COLLECTION_MAX} are used in "
+                "this database.",
+            )
+        own = keys.document_prefix(buffer.scope, coll, number)
+        if number in taken or not buffer.is_never_written(own, keys.after(own)):
+            continue
+        documents = keys.collection_prefix(buffer.scope, number)
+        if coll != SystemCollection.COLLECTION or buffer.is_never_written(
+            documents, keys.successor(documents)
+        ):
+            return number
+    raise AssertionError("unreachable: the counter is infinite")
+
+
+def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
+    """Return the lowest index ID that is unused, not in `taken` and has no stored entries."""
+    used = {
+        item["id"]
+        for _, data in stored_collections(buffer)
+        for item in (*backing_indexes(data), *backing_indexes(staged_definition(data)))
+    }
+    for number in count(INDEX_MIN):
+        if number in used or number in taken:
+            continue
+        entries = keys.index_prefix(buffer.scope, number)
+        if buffer.is_never_written(entries, keys.successor(entries)):
+            return number
+    raise AssertionError("unreachable: the counter is infinite")
+
+
+def stored_collections(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
+    """Yield the ID and the fields, including internal ones, of each collection."""
+    start = keys.collection_prefix(buffer.scope, SystemCollection.COLLECTION)
+    for found in buffer.live(start, keys.successor(start)):
+        yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
+
+
+def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new_ids: set[int]) -> None:
+    context = IndexContext(buffer.scope, coll, compute, buffer.ts)
+    indexes = {index.id: index for index in coll.indexes if index.id in new_ids}
+    start = keys.collection_prefix(buffer.scope, coll.id)
+    for found in list(buffer.live(start, keys.successor(start))):
+        document = decode_document(found, coll)
+        for index in indexes.values():
+            buffer.write(compute_entries(context, index, document).items())
+
+
+def stored_collection(buffer: Buffer, doc_id: int) -> Fields:
+    """Return a collection's fields, including internal ones, or {} if it does not exist."""
+    prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
+    found = buffer.visible(prefix)
+    return {} if found is None else mvcc.decode_fields(found.raw, found.ts)
+
+
+def _count_documents(buffer: Buffer, coll: int) -> int:
+    start = keys.collection_prefix(buffer.scope, coll)
+    some = islice(buffer.live(start, keys.successor(start)), SYNC_BUILD_DOCUMENTS_MAX + 1)
+    return sum(1 for _ in some)
+
+
+def _new_floor(doc_id: int, before: Fields, after: Fields, now_us: int) -> int:
+    if not before:
+        return 0
+    old, new = collection_definition(doc_id, before), collection_definition(doc_id, after)
+    return (
+        old.history_floor_us if old.history_days == new.history_days else history_floor(old, now_us)
+    )

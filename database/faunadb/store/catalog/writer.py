@@ -1,0 +1,238 @@
+"""The catalog interface of a transaction: definition writes, schema staging and index builds.
+
+The catalog consists of the system collections, which hold definitions (collections, functions,
+roles, databases) and secrets (keys, tokens, credentials). `CatalogWriter` implements the
+`Catalog` protocol of `fql/runtime/view.py` on top of the query's buffer.
+
+Most queries never write to the catalog, so `QueryView.catalog` creates a writer only on access.
+The writer has no state of its own. The view therefore need not keep it, which avoids a reference
+cycle that would keep the buffer alive until the next garbage collection.
+"""
+
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Generic, Protocol, Self, TypeVar
+
+from faunadb.errors import QueryError
+from faunadb.model.audit import Change
+from faunadb.model.limits import STORAGE_BYTES, limits_on_path
+from faunadb.model.migration_steps import Step
+from faunadb.model.schema import (
+    SYSTEM_INDEXED,
+    CollectionDefinition,
+    Document,
+    Schema,
+    SystemCollection,
+)
+from faunadb.model.values import Fields, Time
+from faunadb.store.catalog.audit import AUDITED, catalog_changes
+from faunadb.store.catalog.databases import record_ancestors
+from faunadb.store.catalog.definitions import free_definition_id, free_index_id, prepare_collection
+from faunadb.store.catalog.index_backfill import backfill_step, fail_build
+from faunadb.store.catalog.index_builds import end_build, next_build
+from faunadb.store.catalog.staging import discard_staged, staged_version
+from faunadb.store.catalog.usage import used_bytes
+from faunadb.store.indexes.entries import Compute, Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.schema import (
+    SCHEMA_BYTES_MAX,
+    bumps_schema,
+    collection_definition,
+    definition_bytes,
+)
+from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.document_writes import WrittenDocument, encode_document
+
+_SCHEMA_TOO_LARGE = (
+    f"The schema of a database is limited to {SCHEMA_BYTES_MAX >> 22} MiB, where collections count "
+    "twice and roles four times. Delete or shorten definitions, or use several databases."
+)
+
+
+class DocumentView(Protocol):
+    """The part of `QueryView` that a `CatalogWriter` uses."""
+
+    schema: Schema
+    ancestors: tuple[Document, ...]
+
+    @property
+    def catalog(self) -> "CatalogWriter[Self]": ...
+
+    def database(self, number: int) -> Self | None: ...
+
+    def get(self, coll: int, doc_id: int) -> Document | None: ...
+
+    def put(
+        self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None
+    ) -> None: ...
+
+    def delete(self, coll: CollectionDefinition, doc_id: int) -> None: ...
+
+
+ViewT = TypeVar("ViewT", bound=DocumentView)
+
+
+class CatalogWriter(Generic[ViewT]):
+    """Writes to the system collections of one database as part of the transaction of `view`.
+
+    `buffer` and `written` belong to the view, so the query reads its own catalog writes.
+    """
+
+    def __init__(
+        self, view: ViewT, buffer: Buffer, written: dict[bytes, WrittenDocument], compute: Compute
+    ) -> None:
+        self._view = view
+        self._buffer = buffer
+        self._written = written
+        self._compute = compute
+
+    # ------------------------------------------------------------ definitions
+
+    def put_definition(
+        self, coll: int, doc_id: int, data: Fields, steps: Sequence[Step] = ()
+    ) -> CollectionDefinition | None:
+        """Write a definition or secret to the system collection `coll`.
+
+        For a collection, allocate and start building its new indexes, and return its new
+        definition. `steps` migrate its existing documents. For anything else, return None.
+
+        Raises `constraint_failure` for a second credential of one document, and `invalid_schema`
+        if a migration would leave a unique constraint without a complete index.
+        """
+        view, buffer = self._view, self._buffer
+        buffer.is_audited |= coll in AUDITED
+        if coll == SystemCollection.COLLECTION:
+            data = prepare_collection(
+                buffer, self._compute, doc_id, data, steps, staging=buffer.is_staging
+            )
+        ttl_field = data.get("ttl")
+        ttl = ttl_field if isinstance(ttl_field, Time) else None
+        if coll == SystemCollection.DATABASE and view.get(coll, doc_id) is None:
+            record_ancestors(buffer, doc_id, [definition.id for definition in view.ancestors])
+        if coll in SYSTEM_INDEXED:
+            view.put(SYSTEM_INDEXED[coll], doc_id, data, ttl)
+        else:
+            self._write_definition(coll, doc_id, encode_document(data, ttl))
+        return collection_definition(doc_id, data) if coll == SystemCollection.COLLECTION else None
+
+    def delete_definition(self, coll: int, doc_id: int) -> None:
+        """Delete a definition or secret from the system collection `coll`."""
+        self._buffer.is_audited |= coll in AUDITED
+        if coll in SYSTEM_INDEXED:
+            self._view.delete(SYSTEM_INDEXED[coll], doc_id)
+        else:
+            self._write_definition(coll, doc_id, None)
+
+    def changes(self) -> tuple[Change, ...]:
+        """Return the changes so far that belong in the audit log."""
+        return tuple(catalog_changes(self._buffer, self._written))
+
+    def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
+        """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
+        return free_definition_id(self._buffer, coll, taken)
+
+    def next_index_id(self) -> int:
+        """Return the lowest index ID that is unused and has no entries left in storage."""
+        return free_index_id(self._buffer, ())
+
+    def _write_definition(self, coll: int, doc_id: int, raw: bytes | None) -> None:
+        """Buffer the encoded definition `raw`, or a deletion if it is None."""
+        buffer = self._buffer
+        prefix = keys.document_prefix(buffer.scope, coll, doc_id)
+        state = self._written.get(prefix)
+        if state is None:
+            state = self._written[prefix] = WrittenDocument(buffer.current(prefix))
+        state.deleted = raw is None
+        before = buffer.own.get(prefix) or state.base
+        growth = definition_bytes(coll, raw or b"") - definition_bytes(
+            coll, before.raw if before else b""
+        )
+        buffer.schema_growth_bytes += growth
+        if (
+            growth > 0
+            and self._view.schema.size_bytes + buffer.schema_growth_bytes > SCHEMA_BYTES_MAX
+        ):
+            raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
+        never_stored = raw is None and (state.base is None or state.base.deleted)
+        state.replace(
+            buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}, {}
+        )
+        buffer.schema_changed |= bumps_schema(coll)
+
+    # ------------------------------------------------------------ staged schemas
+
+    @contextmanager
+    def staging(self) -> Iterator[None]:
+        """Stage the definitions that are written inside the `with` block (see `staging.py`).
+
+        On exit, the query's document and definition writes are discarded. Each existing
+        collection that was written keeps its active definition and gets a staged one.
+        """
+        buffer = self._buffer
+        buffer.is_staging = True
+        yield
+        buffer.is_staging = False
+        staged = []
+        for prefix, state in self._written.items():
+            base, written = state.base, buffer.own.get(prefix)
+            is_collection = keys.parse_document_prefix(prefix)[1] == SystemCollection.COLLECTION
+            if is_collection and base and not base.deleted and written and not state.deleted:
+                staged.append(
+                    (
+                        prefix,
+                        Entry(staged_version(base, mvcc.decode_fields(written.raw, None)), None),
+                    )
+                )
+            buffer.discard_writes(state.own)
+        self._written.clear()
+        discard_staged(buffer)
+        buffer.write(staged)
+
+    def stage_collection(
+        self, doc_id: int, data: Fields | None, steps: Sequence[Step]
+    ) -> CollectionDefinition:
+        """Replace the staged definition of an active collection, or remove it if `data` is None.
+
+        Return the active definition with the staged one attached.
+        """
+        buffer = self._buffer
+        if data is not None:
+            data = prepare_collection(buffer, self._compute, doc_id, data, steps, staging=True)
+        prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
+        base = buffer.visible(prefix)
+        assert base is not None, "the collection is in the active schema"
+        raw = staged_version(base, data)
+        buffer.write([(prefix, Entry(raw, None))])
+        return collection_definition(doc_id, mvcc.decode_fields(raw, None))
+
+    def discard_staged(self) -> None:
+        """Remove the staged definitions of all collections."""
+        self._buffer.schema_changed |= discard_staged(self._buffer)
+
+    # ------------------------------------------------------------ index builds
+
+    def advance_index_build(self, is_late: Callable[[], bool] = lambda: False) -> ViewT | None:
+        """Run one step of the first pending index build of any database. Only the leader does this.
+
+        Return the view that holds the writes of the step, or None if no build is pending. The step
+        ends early once `is_late` returns True.
+        """
+        build = next_build(self._buffer)
+        if build is None:
+            return None
+        database, index = build
+        view = self._view.database(database)
+        if view is None:
+            end_build(self._buffer, database, index)
+            return self._view
+        view.catalog.backfill(index, is_late)
+        return view
+
+    def backfill(self, index: int, is_late: Callable[[], bool]) -> None:
+        """Run one build step for the index with the ID `index`. Over a storage quota, it fails."""
+        buffer, view = self._buffer, self._view
+        quotas = limits_on_path(view.ancestors, STORAGE_BYTES)
+        if any(used_bytes(buffer.reader, database) > quota for database, quota in quotas):
+            fail_build(buffer, view.schema, index)
+        else:
+            backfill_step(buffer, view.schema, self._compute, index, is_late)

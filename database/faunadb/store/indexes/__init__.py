@@ -1,0 +1,1 @@
+"""Index entries: their computation, their history and their reuse after a schema change."""

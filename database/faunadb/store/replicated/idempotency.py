@@ -1,0 +1,193 @@
+"""The idempotency table, which lets a retried write return its first result without being
+reapplied.
+
+A request ID contains its creation time. The table is ordered by that time and evicts records by it
+alone. All replicas therefore evict the same records, and an ID that is too old to be in the table
+can be recognized as such. See safety rule 5 in `docs/internals/safety.md`.
+
+The IDs that a member generates for one batch form a group: they differ only in the last byte of the
+nonce, their position. Consecutive records of a group in one log entry share a key-value pair, as
+far as they fit in a page. Its key ends with all their positions.
+
+Note: the leader must check the table before it proposes a write. A duplicate that reaches the state
+machine crashes the member.
+"""
+
+import hashlib
+from collections.abc import Iterable
+from itertools import islice
+
+import msgspec
+
+from faunadb.errors import Malformed
+from faunadb.model.codec import QueryResponse, RequestId, Transaction
+from faunadb.model.schema import SystemCollection
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.mvcc import DELETED
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.writes.effects import Effects
+
+# The deduplication window, equal to the default query timeout. At 12,000 writes/s it holds 1.4
+# million records.
+REQUEST_HORIZON_US = 120_000_000
+REQUEST_AHEAD_MAX_US = 60_000_000  # An ID further in the future comes from a wrong clock.
+EVICTION_SLACK_US = 1_000_000  # Delays eviction so that records are evicted in batches.
+EVICTION_OVERDUE_US = 10_000_000
+EVICTION_BATCH_MAX = 1024
+RESPONSE_BYTES_MAX = 4096
+GROUP_REQUESTS_MAX = 256
+GROUP_NONCE_BYTES = 15
+_GROUP_KEY_BYTES = len(keys.REQUESTS) + 8 + GROUP_NONCE_BYTES
+# A larger value would need consecutive free pages, which makes the state file grow.
+_SHARED_BYTES_MAX = 4000
+_RESPONSE_OVERHEAD_BYTES = 64  # An upper bound on the encoded numbers and length fields.
+_encode = msgspec.msgpack.Encoder().encode
+_WITH_SECRET = frozenset(
+    int(coll).to_bytes(4, "big") for coll in (SystemCollection.KEY, SystemCollection.TOKEN)
+)
+
+
+class IdempotencyRecord(msgspec.Struct, frozen=True, array_like=True):
+    """The stored outcome of a request that committed at `ts`.
+
+    `response` is None if it was too large or contained a secret. `response_digest` then holds its
+    SHA-256.
+    """
+
+    ts: int
+    response: QueryResponse | None
+    response_digest: bytes
+
+
+def response_to_store(
+    response: QueryResponse, effects: Effects
+) -> tuple[QueryResponse | None, bytes]:
+    """Return (response, b"") for a response of up to 4 KiB, and (None, its SHA-256) otherwise.
+
+    A response to a write of a key or token is never stored, because it may reveal the secret.
+    """
+    if response.password_checks:
+        response = msgspec.structs.replace(response, password_checks=())
+    size = len(response.data) + 4 * len(response.summary) + len(response.stats)  # An upper bound.
+    if size + _RESPONSE_OVERHEAD_BYTES <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
+        return response, b""
+    encoded = _encode(response)
+    if len(encoded) <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
+        return response, b""
+    return None, hashlib.sha256(encoded).digest()
+
+
+def _reveals_secret(effects: Effects) -> bool:
+    for prefix, raw in effects.writes:
+        if prefix[keys.OWNER] in _WITH_SECRET and prefix[:1] == keys.DOCUMENTS and raw != DELETED:
+            return True
+    return False
+
+
+def is_in_window(request: RequestId, now_us: int, latest_us: int) -> bool:
+    """Return True if the request ID is neither too old nor too far in the future to be tracked.
+
+    The current time lies between `now_us` and `latest_us`.
+    """
+    return now_us - REQUEST_HORIZON_US <= request.created_us <= latest_us + REQUEST_AHEAD_MAX_US
+
+
+def idempotency_record(transaction: Transaction) -> IdempotencyRecord:
+    return IdempotencyRecord(transaction.ts, transaction.response, transaction.response_digest)
+
+
+def request_pairs(transactions: Iterable[Transaction]) -> list[tuple[bytes, bytes]]:
+    """Return the key-value pairs that record the outcomes of the requests in one log entry."""
+    pairs: list[tuple[bytes, bytes]] = []
+    created_us, group, key, size = 0, b"", b"", 0
+    records: list[bytes] = []
+    for each in transactions:
+        if (request := each.request) is None:
+            continue
+        raw, nonce = _encode((each.ts, each.response, each.response_digest)), request.nonce
+        size += len(raw)
+        if nonce[:-1] != group or request.created_us != created_us or size > _SHARED_BYTES_MAX:
+            if records:
+                pairs.append((key, _join(records)))
+            created_us, group, size, records = request.created_us, nonce[:-1], len(raw), []
+            key = _group_key(created_us, group)
+        key += nonce[-1:]
+        records.append(raw)
+    if records:
+        pairs.append((key, _join(records)))
+    return pairs
+
+
+def _join(records: list[bytes]) -> bytes:
+    return records[0] if len(records) == 1 else _encode(list(map(msgspec.Raw, records)))
+
+
+def split_request_key(key: bytes) -> tuple[int, bytes, bytes]:
+    """Return the creation time, the key of the group and the positions in a key of the table."""
+    return int.from_bytes(key[1:9], "big"), key[:_GROUP_KEY_BYTES], key[_GROUP_KEY_BYTES:]
+
+
+def group_pairs(reader: Reader, group_key: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the stored pairs of one group. Usually there are none."""
+    end = group_key + b"\xff\xff"
+    return list(reader.scan(group_key, end)) if reader.first(group_key, end) else []
+
+
+def _group_key(created_us: int, nonce: bytes) -> bytes:
+    assert len(nonce) == GROUP_NONCE_BYTES, "the API layer must reject invalid request ids"
+    assert 0 <= created_us < 2**64, "the API layer must reject invalid request ids"
+    return keys.REQUESTS + created_us.to_bytes(8, "big") + nonce
+
+
+class RequestTable:
+    """The idempotency records in `reader`, which must not change while this object is in use.
+
+    Consecutive lookups in one group read the store once.
+    """
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self._group: tuple[int, bytes] | None = None
+        self._pairs: list[tuple[bytes, bytes]] = []
+
+    def find(self, request: RequestId) -> IdempotencyRecord | None:
+        """Return the record of a request, or None. Raises `Malformed` if it is corrupt."""
+        group = request.created_us, request.nonce[:-1]
+        if group != self._group:
+            self._group, self._pairs = group, group_pairs(self._reader, _group_key(*group))
+        for key, raw in self._pairs:
+            positions = key[_GROUP_KEY_BYTES:]
+            if request.nonce[-1] in positions:
+                return _decode_records(raw, len(positions))[positions.index(request.nonce[-1])]
+        return None
+
+
+def _decode_records(raw: bytes, count: int) -> list[IdempotencyRecord]:
+    try:
+        if count == 1:
+            return [msgspec.msgpack.decode(raw, type=IdempotencyRecord)]
+        records = msgspec.msgpack.decode(raw, type=list[IdempotencyRecord])
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise Malformed(f"cannot decode idempotency record: {error}") from error
+    if len(records) != count:
+        raise Malformed(f"expected {count} idempotency records, but found {len(records)}")
+    return records
+
+
+def oldest_request_us(reader: Reader) -> int | None:
+    """Return the creation time of the oldest request in the table, or None if it is empty."""
+    for key, _ in reader.scan(keys.REQUESTS, keys.REQUESTS_END):
+        return int.from_bytes(key[1:9], "big")
+    return None
+
+
+def is_eviction_overdue(reader: Reader, ts: int) -> bool:
+    """Return True if expired records remain, because too few transactions evict them."""
+    oldest_us = oldest_request_us(reader)
+    return oldest_us is not None and oldest_us < ts - REQUEST_HORIZON_US - EVICTION_OVERDUE_US
+
+
+def expired_requests(reader: Reader, ts: int) -> list[tuple[bytes, bytes]]:
+    """Return the next batch of records that have expired at `ts`, oldest first."""
+    end = keys.REQUESTS + max(ts - REQUEST_HORIZON_US, 0).to_bytes(8, "big")
+    return list(islice(reader.scan(keys.REQUESTS, end), EVICTION_BATCH_MAX))

@@ -1,0 +1,315 @@
+"""The write buffer and read set of one query, layered over a snapshot.
+
+Invariants:
+- Every read is recorded, including lookups that find nothing.
+- A recorded range grows as its scan is consumed, so an unfinished scan depends only on the keys
+  that it has returned.
+- A scan sees the buffered writes from before it began. A query can therefore modify the set that it
+  is iterating over.
+
+Note: a buffered version has no timestamp yet, so its `ts` is None.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+
+from sortedcontainers import SortedList
+
+from faunadb.errors import QueryError
+from faunadb.store.indexes.entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.writes.dead_ranges import DeadRanges, Range
+from faunadb.store.writes.effects import ReadSet
+from faunadb.store.writes.saved_view import SavedView
+
+TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
+PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three length fields.
+DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth remembering.
+DEAD_RUNS_MAX = 64  # Per query.
+
+
+class _Span:
+    """A scan of [start, end), and the key of the `last` version that it has returned.
+
+    `last` is empty before the first version, and None once the query depends on the whole range.
+    `provisional` holds the prefixes in the range whose final position is not known yet.
+    """
+
+    __slots__ = ("end", "last", "provisional", "reverse", "start")
+
+    def __init__(self, start: bytes, end: bytes, *, reverse: bool = False) -> None:
+        self.start, self.end, self.reverse = start, end, reverse
+        self.last: bytes | None = None
+        self.provisional: Sequence[bytes] = ()
+
+    def consumed(self) -> Range:
+        """Return the range on which the scan's results so far depend."""
+        if self.last is None:
+            return self.start, self.end
+        if not self.last:
+            return self.start, self.start
+        prefix = self.last[: -keys.SUFFIX_BYTES]
+        low, high = (prefix, self.end) if self.reverse else (self.start, keys.after(prefix))
+        if any(low <= entry < high for entry in self.provisional):
+            return self.start, self.end
+        return low, high
+
+
+ReadState = tuple[set[bytes], list[_Span], int | None]  # Points, ranges and the earliest TTL.
+
+
+class Buffer:
+    """One query's reads and writes in the database `scope`, at the snapshot `ts` (microseconds).
+
+    Scans skip the ranges in `known_dead`, and add the long dead runs they visit to `found_dead`.
+    """
+
+    def __init__(
+        self,
+        reader: Reader,
+        scope: int,
+        ts: int,
+        read_state: ReadState | None = None,
+        known_dead: DeadRanges | None = None,
+    ) -> None:
+        self._known_dead = known_dead
+        self.found_dead: list[Range] = []
+        self.reader = reader
+        self.scope = scope
+        self.ts = ts
+        self.own: dict[bytes, Entry] = {}  # Buffered writes by prefix, in write order.
+        self._points, self._spans, self.valid_before = read_state or (set(), [], None)
+        self._points.add(keys.schema_prefix(scope))
+        # The sorted keys of `own`, built by the first scan that needs them.
+        self._order: SortedList[bytes] | None = None
+        # The beginnings of all keys that `own` has had, built by the first `lacks_terms`.
+        self._heads: set[bytes] | None = None
+        self._unused: Range = b"", b""  # Prefixes that are known to have no stored version.
+        self._last_found: Version | None = None
+        self.bytes_written = 0
+        self.schema_changed = False  # True if the transaction must create a new schema version.
+        self.is_audited = False  # True if a definition or key has been written.
+        self.schema_growth_bytes = 0  # The change that the writes make to `Schema.size_bytes`.
+        self.is_staging = False  # True while definitions are being written for a staged schema.
+
+    def for_database(self, scope: int) -> "Buffer":
+        """Return a buffer for another database at the same snapshot, before any write.
+
+        The read set carries over, except for the dependency on this database's schema version.
+        """
+        assert not self.own, "a query can write to only one database"
+        self._points.discard(keys.schema_prefix(self.scope))
+        return self.sharing_reads(scope)
+
+    def sharing_reads(self, scope: int) -> "Buffer":
+        """Return a buffer for another database that records its reads in this read set."""
+        read_state = self._points, self._spans, self.valid_before
+        return Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
+
+    def current(self, prefix: bytes) -> Version | None:
+        """Return the latest version of `prefix`, even if it is a deletion or has expired."""
+        own = self.own.get(prefix)
+        if own is not None:
+            return Version(prefix, None, own.raw)
+        self._points.add(prefix)
+        found = self._last_found  # An update reads its document, and then the version to replace.
+        if found is None or found.prefix != prefix:
+            found = self._last_found = mvcc.newest(self.reader, prefix, self.ts)
+        return found
+
+    def is_unused(self, prefix: bytes, end: bytes) -> bool:
+        """Return True if `prefix` has no version, stored or buffered.
+
+        One lookup, which stops at `end`, also answers for the prefixes up to the next stored key.
+        """
+        low, high = self._unused
+        if not low <= prefix < high:
+            found = self.reader.first(prefix, end)
+            high = end if found is None else found[0][: -keys.SUFFIX_BYTES]
+            self._unused = prefix, high
+        self._points.add(prefix)  # Another transaction may create it.
+        return prefix < high and prefix not in self.own
+
+    def lacks_terms(self, head: bytes, end: bytes) -> bool:
+        """Return True if no entry of any age begins with `head`, a `keys.terms_prefix`.
+
+        This is much cheaper than a scan up to `end`, the successor of `head`, but False proves
+        nothing.
+        """
+        if self._heads is None:
+            self._heads = {prefix[: keys.TERMS_HEAD_BYTES] for prefix in self.own}
+        if head in self._heads or self.reader.first(head, end) is not None:
+            return False
+        self._spans.append(_Span(head, end))
+        return True
+
+    def visible(self, prefix: bytes) -> Version | None:
+        """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
+        found = self.current(prefix)
+        if found is None or found.raw[0] & NO_TTL or self._check_visible(found.raw):
+            return found
+        return None
+
+    def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
+        """Yield the result of `live_pairs` as versions."""
+        return map(mvcc.as_version, self.live_pairs(start, end, reverse=reverse))
+
+    def live_pairs(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Pair]:
+        """Yield the visible versions in [start, end) and record the range as it is consumed.
+
+        A buffered index entry whose key depends on the transaction's timestamp has only a
+        provisional position. A scan that reaches such an entry depends on the whole range, because
+        it is not known which keys will precede the final position.
+        """
+        if start >= end:
+            return
+        span = _Span(start, end, reverse=reverse)
+        span.last = b""
+        self._spans.append(span)
+        # A run of dead stored versions lies between `run_after` and `last_dead`. A buffered write
+        # ends it, because it may hide a live stored version and may never commit.
+        run_after, last_dead, dead_count = b"", b"", 0
+        for pair in self._merged(span):
+            key, raw = pair
+            if raw[0] & NO_TTL or self._check_visible(raw):
+                if dead_count:
+                    self._record_dead_run(span, run_after, last_dead, dead_count)
+                    dead_count = 0
+                span.last = run_after = key
+                yield pair
+            elif key.endswith(BUFFERED):
+                self._record_dead_run(span, run_after, last_dead, dead_count)
+                run_after, dead_count = key, 0
+            else:
+                last_dead, dead_count = key, dead_count + 1
+        if dead_count:
+            self._record_dead_run(span, run_after, last_dead, dead_count)
+        span.last = None
+
+    def record_range_read(self, start: bytes, end: bytes) -> None:
+        """Add [start, end) to the read set, for a read that bypasses this buffer."""
+        if start < end:
+            self._spans.append(_Span(start, end))
+
+    def take_over_reads(self, saved: SavedView) -> None:
+        """Add the reads of `saved` to the read set, as if this query had made them."""
+        self._points |= saved.points
+        for start, end in saved.ranges:
+            self.record_range_read(start, end)
+        if saved.valid_before is not None:
+            self.valid_before = min(saved.valid_before, self.valid_before or saved.valid_before)
+
+    def is_never_written(self, start: bytes, end: bytes) -> bool:
+        """Return True if [start, end) contains no version of any age, stored or buffered."""
+        if self.reader.first(start, end) is not None:
+            return False  # No later write can change this result, so it is not recorded.
+        self._spans.append(_Span(start, end))
+        return not self._own_between(start, end)
+
+    def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
+        """Buffer versions by prefix. Raises `invalid_request` if the transaction exceeds 16 MiB."""
+        own, size_bytes = self.own, self.bytes_written
+        for prefix, entry in entries:
+            if prefix in own:
+                size_bytes -= len(prefix) + len(own[prefix].raw)
+            elif self._order is not None:
+                self._order.add(prefix)
+            size_bytes += len(prefix) + len(entry.raw)
+            own[prefix] = entry
+            if self._heads is not None:
+                self._heads.add(prefix[: keys.TERMS_HEAD_BYTES])
+        self.bytes_written = size_bytes
+        logged = size_bytes + PAIR_BYTES * len(own)
+        if logged > TRANSACTION_BYTES_MAX:
+            raise QueryError(
+                "invalid_request",
+                f"Transaction exceeded limit: got {logged} bytes, "
+                f"limit {TRANSACTION_BYTES_MAX} bytes",
+            )
+
+    def discard_writes(self, prefixes: Iterable[bytes]) -> None:
+        """Remove the buffered writes of `prefixes`."""
+        for prefix in prefixes:
+            self.bytes_written -= len(prefix) + len(self.own.pop(prefix).raw)
+            if self._order is not None:
+                self._order.remove(prefix)
+
+    def reads(self) -> ReadSet:
+        """Return the read set so far, including the consumed part of unfinished scans."""
+        if not self._spans:
+            return ReadSet(frozenset(self._points))
+        ranges = [(low, high) for low, high in map(_Span.consumed, self._spans) if low < high]
+        ranges.sort()  # in the worker, so that validation need not sort on the event loop
+        return ReadSet(frozenset(self._points), tuple(ranges))
+
+    def _merged(self, span: _Span) -> Iterator[Pair]:
+        """Return the newest stored or buffered version of each prefix, even if it is dead."""
+        start, end, reverse, known = span.start, span.end, span.reverse, self._known_dead
+        if known:
+            gaps = known.gaps(start, end)
+            stored: Iterator[Pair] = chain.from_iterable(
+                mvcc.newest_pairs(self.reader, low, high, self.ts, reverse=reverse)
+                for low, high in (reversed(gaps) if reverse else gaps)
+            )
+        else:
+            stored = mvcc.newest_pairs(self.reader, start, end, self.ts, reverse=reverse)
+        own = self._own_between(start, end)
+        if not own:
+            return stored
+        if reverse:
+            own.reverse()
+        # If the scan reaches any provisional entry, it has reached the first one.
+        span.provisional = [prefix for prefix in own if self.own[prefix].deferred is not None][:1]
+        buffered = [(prefix + BUFFERED, self.own[prefix].raw) for prefix in own]
+        return _merge(stored, buffered, reverse=reverse)
+
+    def _record_dead_run(self, span: _Span, after: bytes, last: bytes, count: int) -> None:
+        """Add the dead versions that follow the key `after`, up to `last`, to `found_dead`."""
+        if count < DEAD_RUN_KEYS_MIN or len(self.found_dead) >= DEAD_RUNS_MAX:
+            return
+        after, last = after[: -keys.SUFFIX_BYTES], last[: -keys.SUFFIX_BYTES]
+        if span.reverse:
+            self.found_dead.append((last, after or span.end))
+        else:
+            self.found_dead.append((keys.after(after) if after else span.start, keys.after(last)))
+
+    def _own_between(self, start: bytes, end: bytes) -> list[bytes]:
+        if not self.own:
+            return []
+        if self._order is None:
+            self._order = SortedList(self.own)
+        return list(self._order.irange(start, end, (True, False)))
+
+    def _check_visible(self, raw: bytes) -> bool:
+        """Return True if the version is visible, and lower `valid_before` to its TTL if so."""
+        until = mvcc.expiry_us(raw)
+        if until is None:
+            return raw != mvcc.DELETED
+        if until <= self.ts:
+            return False
+        if self.valid_before is None or until < self.valid_before:
+            self.valid_before = until
+        return True
+
+
+def _merge(stored: Iterator[Pair], own: Sequence[Pair], *, reverse: bool) -> Iterator[Pair]:
+    """Merge two sorted sequences. A buffered version hides a stored one with the same prefix."""
+    remaining = iter(own)
+    buffered = next(remaining, None)
+    for pair in stored:
+        if buffered is None:
+            yield pair
+            continue
+        key = pair[0][: -keys.SUFFIX_BYTES] + BUFFERED
+        while buffered is not None and (buffered[0] > key if reverse else buffered[0] < key):
+            yield buffered
+            buffered = next(remaining, None)
+        if buffered is not None and buffered[0] == key:
+            yield buffered
+            buffered = next(remaining, None)
+        else:
+            yield pair
+    if buffered is not None:
+        yield from chain((buffered,), remaining)

@@ -1,0 +1,55 @@
+"""Enforcement of unique constraints: at most one live document for each tuple of terms.
+
+A constraint's backing index has one entry per document and tuple, so a tuple is free if its key
+range contains no other document. The check scans that range, which adds it to the read set. A
+concurrent insert of the same tuple (a phantom) therefore causes a conflict.
+
+Note: only the entries that a write adds are checked. Duplicates that are older than the constraint
+can therefore still be updated.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from faunadb.errors import QueryError
+from faunadb.model.schema import IndexDefinition
+from faunadb.store.indexes.entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.writes.buffer import Buffer
+
+ConstraintFailure = tuple[tuple[tuple[str | int, ...], ...], str]
+
+
+def check_unique(
+    doc_id: int,
+    prefixes: Iterable[tuple[IndexDefinition, Iterable[bytes]]],
+    stored: Mapping[bytes, Entry],
+    buffer: Buffer,
+) -> None:
+    """Raise `constraint_failure` if another live document has the same terms in a unique index.
+
+    `prefixes` pairs each unique index with the entry prefixes of the document `doc_id`. `stored`
+    holds the entries that the document had before the query.
+    """
+    failures: list[ConstraintFailure] = []
+    for index, entries in prefixes:
+        for prefix in entries:
+            # An earlier write of this query may have released the entry.
+            if prefix in stored and mvcc.is_live(
+                buffer.own.get(prefix, stored[prefix]).raw, buffer.ts
+            ):
+                continue
+            if _is_taken(prefix[: keys.TERMS_HEAD_BYTES], doc_id, buffer):
+                paths = tuple(path.parts for path in index.terms)
+                failures.append((paths, "Failed unique constraint"))
+                break
+    if failures:
+        raise QueryError(
+            "constraint_failure", "Failed unique constraint.", constraint_failures=tuple(failures)
+        )
+
+
+def _is_taken(head: bytes, doc_id: int, buffer: Buffer) -> bool:
+    end = keys.successor(head)
+    return not buffer.lacks_terms(head, end) and any(
+        keys.entry_doc_id(found.prefix) != doc_id for found in buffer.live(head, end)
+    )

@@ -1,0 +1,79 @@
+"""Encoding and buffering of document writes, shared by `QueryView` and `CatalogWriter`.
+
+A query may write the same document several times, but a transaction stores only one version of
+it. Each write therefore replaces the query's earlier write of that document, and its index
+entries are compared with those of the version that existed before the query.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.model.schema import Document
+from faunadb.model.values import Fields, Time
+from faunadb.store.indexes.entries import Entry
+from faunadb.store.keyspace import mvcc
+from faunadb.store.keyspace.key_encoding import nesting_depth
+from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.writes.buffer import Buffer
+
+VERSION_BYTES_MAX = 8 * 1024 * 1024
+DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
+
+
+class WrittenDocument(msgspec.Struct):
+    """The state of one document that the current query has written."""
+
+    base: Version | None  # The version before the query, or None if there was none.
+    own: Sequence[bytes] = ()  # The prefixes that the latest write put into the buffer.
+    indexed: Document | None = None  # The decoded `base`, if it can have index entries.
+    deleted: bool = False
+
+    def replace(
+        self,
+        buffer: Buffer,
+        prefix: bytes,
+        version: Entry | None,
+        base_entries: dict[bytes, Entry],
+        entries: dict[bytes, Entry],
+    ) -> None:
+        """Replace the buffered write with `version` and the index entries that differ from `base`.
+
+        `version` is None if nothing needs to be stored, because the query deleted a document
+        that it had created. `base_entries` and `entries` are those of `base` and of the new
+        version, in the indexes in which they can differ. `entries` is modified.
+        """
+        if self.own:
+            buffer.discard_writes(self.own)
+        for entry_prefix, before in base_entries.items():
+            if entry_prefix not in entries:
+                entries[entry_prefix] = Entry(mvcc.DELETED, None)
+            elif entries[entry_prefix].raw == before.raw:
+                del entries[entry_prefix]
+        if version is not None:
+            entries[prefix] = version
+        self.own = list(entries)
+        buffer.write(entries.items())
+
+
+def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = None) -> bytes:
+    """Encode a document version. Raises `invalid_request` if it is too deep or too large."""
+    try:
+        raw = mvcc.encode_version(data, ttl)
+        if original_ts is not None:
+            raw = mvcc.with_original_ts(raw, original_ts)
+        # Each level takes at least one byte.
+        too_deep = len(raw) > DEPTH_MAX and nesting_depth(data) > DEPTH_MAX
+    except RecursionError:
+        too_deep = True
+    if too_deep:
+        raise QueryError(
+            "invalid_request", f"A document cannot be nested more than {DEPTH_MAX} levels deep."
+        )
+    if len(raw) > VERSION_BYTES_MAX:
+        raise QueryError(
+            "invalid_request",
+            f"Version bytes ({len(raw)}) exceeds threshold ({VERSION_BYTES_MAX})",
+        )
+    return raw

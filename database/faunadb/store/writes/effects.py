@@ -1,0 +1,124 @@
+"""The result of evaluating a query: its read set and its writes, and conflict detection on them.
+
+Effects change nothing until the leader assigns them a timestamp (`seal`) and appends them to the
+log. Effects that are computed at the tip and appended immediately cannot conflict. All others are
+validated against the writes since their base, as in optimistic concurrency control (safety rules 2
+and 3 in `docs/internals/safety.md`).
+
+Note: conflicts are detected on key prefixes, because the full key of a version contains its
+timestamp.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from itertools import accumulate, chain, islice
+
+import msgspec
+
+from faunadb.store.indexes.entries import DeferredKey
+from faunadb.store.keyspace.keys import SCHEMA, suffix
+
+# The pairs that the leader seals in one step. An index entry that contains the transaction time
+# takes about 10 us, and any other pair much less.
+PART_PAIRS_MAX = 1000
+
+Writes = tuple[tuple[bytes, bytes | None], ...]  # Versioned keys and values. None is a deletion.
+
+
+class ReadSet(msgspec.Struct, frozen=True, array_like=True):
+    """The key prefixes (`points`) and the [start, end) ranges that a query has read.
+
+    Points include prefixes that were looked up and not found, and `keys.schema_prefix` for the
+    schema version. A range ends after the last prefix that its scan consumed.
+    """
+
+    points: frozenset[bytes] = frozenset()
+    ranges: tuple[tuple[bytes, bytes], ...] = ()
+
+
+class Effects(msgspec.Struct, frozen=True, array_like=True):
+    """One evaluated query. Times are in microseconds.
+
+    - `base` is the (term, index) of the last log entry that the query could see.
+    - `leader_term` is the term of the evaluation. In another term it must be repeated.
+    - `writes` are (prefix, encoded version) pairs.
+    - `deferred` are index entries whose prefix depends on the transaction's timestamp.
+    - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
+    - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
+    - `only_deletes` is True if the writes only let data go (see `freeing_writes.py`).
+    - `stored_bytes` is the approximate space that the writes take in the state file.
+    - `quotas` are the (database, bytes) storage quotas that the writes count against.
+    - `may_write` is False if the query is a retry and its caller has no privilege to write.
+    - `audit` is the encoded `AuditRecord` of a query that changes the catalog.
+    """
+
+    base: tuple[int, int]
+    leader_term: int
+    snapshot_ts: int
+    reads: ReadSet
+    writes: tuple[tuple[bytes, bytes], ...] = ()
+    deferred: tuple[tuple[DeferredKey, bytes], ...] = ()
+    schema_changed: bool = False
+    valid_before: int | None = None
+    dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
+    only_deletes: bool = False
+    stored_bytes: int = 0
+    quotas: tuple[tuple[int, int], ...] = ()
+    may_write: bool = True
+    audit: bytes = b""
+
+    @property
+    def read_only(self) -> bool:
+        return not self.writes and not self.deferred
+
+
+def seal(effects: Effects, ts: int) -> Writes:
+    """Return the key-value pairs to store for a transaction at `ts`, each key once."""
+    if effects.deferred:
+        return tuple(chain.from_iterable(seal_in_parts(effects, ts)))
+    end = _suffix(effects, ts)
+    return tuple([(prefix + end, raw) for prefix, raw in effects.writes])
+
+
+def _suffix(effects: Effects, ts: int) -> bytes:
+    assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
+    return suffix(ts)
+
+
+def seal_in_parts(effects: Effects, ts: int) -> Iterator[Writes]:
+    """Yield the result of `seal` in parts of at most `PART_PAIRS_MAX` pairs."""
+    end = _suffix(effects, ts)
+    resolved: dict[bytes, bytes] = {}  # A deferred entry replaces a write with the same prefix.
+    for start in range(0, len(effects.deferred), PART_PAIRS_MAX):
+        for deferred, raw in effects.deferred[start : start + PART_PAIRS_MAX]:
+            resolved[deferred.prefix_at(ts)] = raw
+        yield ()
+    for start in range(0, len(effects.writes), PART_PAIRS_MAX):
+        part = effects.writes[start : start + PART_PAIRS_MAX]
+        yield tuple([(prefix + end, resolved.pop(prefix, raw)) for prefix, raw in part])
+    remaining = iter(resolved.items())
+    while part := tuple(islice(remaining, PART_PAIRS_MAX)):
+        yield tuple([(prefix + end, raw) for prefix, raw in part])
+
+
+def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:
+    """Return True if the result of `seal` creates a new schema version."""
+    for key, _ in writes:  # noqa: SIM110 - faster than any() for a few keys
+        if key >= SCHEMA:  # Schema markers sort after all other keys.
+            return True
+    return False
+
+
+def conflicts(reads: ReadSet, written: Iterable[bytes]) -> bool:
+    """Return True if any of the `written` prefixes is in the read set.
+
+    This runs on the event loop and both inputs can be large, so it uses a binary search over the
+    ranges.
+    """
+    if not reads.ranges:
+        return not reads.points.isdisjoint(written)
+    starts, ends = zip(*sorted(reads.ranges), strict=True)
+    reach = [b"", *accumulate(ends, max)]  # reach[n] is the highest end of the first n ranges.
+    return any(
+        prefix in reads.points or prefix < reach[bisect_right(starts, prefix)] for prefix in written
+    )

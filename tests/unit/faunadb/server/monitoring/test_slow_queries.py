@@ -1,0 +1,89 @@
+"""The slow-query log: the shape of a query, the fields of an entry and the rate limit."""
+
+import asyncio
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from faunadb.api.query_statistics import SlowQuery
+from faunadb.errors import DeadlineExceeded
+from faunadb.fql.syntax.unparse import quote
+from faunadb.fql.wire.query_shape import SHAPE_CHARACTERS_MAX, query_shape
+from faunadb.model.codec import QueryResponse
+from faunadb.node.requests import Caller
+from faunadb.server.monitoring.slow_queries import BURST_ENTRIES_MAX, SlowQueryLog
+
+
+def shape(query):
+    return query_shape(json.dumps({"query": query, "arguments": {"a": "PRIVATE"}}).encode())
+
+
+def nested(depth, inner):
+    return {"fql": [nested(depth - 1, inner)]} if depth else inner
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ('A.by("PRIVATE", -4.5e3, true, a)\n  .take(0x1f)', "A.by(?, -?, ?, a) .take(?)"),
+        ("a // PRIVATE\n/* PRIVATE /* */ PRIVATE */ b", "a b"),
+        ('f("PRIVATE #{"PRIVATE #{PRIVATE}"} PRIVATE", { "PRIVATE": 1 })', "f(?, { ?: ? })"),
+        ("f(<<-E\nPRIVATE\nE\n, <<+E\n#{1} PRIVATE\nE\n)", "f(? , ? )"),
+        ('f("PRIVATE', "f(?..."),
+        ('f("PRIVATE\\q PRIVATE")', "f(..."),
+        ('f("' + "PRIVATE " * 1000 + '")', "f(?..."),
+        ({"fql": ["f(", {"value": "PRIVATE"}, ", ", {"fql": ["g(1)"]}, ")"]}, "f(?, g(?))"),
+        ({"fql": ["f(", {"object": {"PRIVATE": {"array": [{"value": 1}]}}}, ")"]}, "f(?)"),
+        ({"fql": ['f("', {"value": 1}, ' PRIVATE")']}, "f(?..."),
+        ({"fql": ["f(", nested(9, '"'), 'PRIVATE")']}, "f(..."),
+        ({"fql": ["f(", 7, "PRIVATE"]}, "f(..."),
+        ("f(" + " " * 2_000_000 + ")", "..."),
+    ],
+    ids=range(13),
+)
+def test_shape_has_no_values(query, expected):
+    assert expected == shape(query)
+
+
+@given(st.text(st.characters(codec="utf-8")))
+def test_shape_does_not_depend_on_a_string(text):
+    assert shape(f"f({quote(text)})") in ("f(?)", "f(?...")
+
+
+def test_shape_is_bounded():
+    assert len(shape("a." * 100_000)) == SHAPE_CHARACTERS_MAX + len("...")
+    assert query_shape(b"\xff") == query_shape(b"[" * 100_000) == "..."
+
+
+def log_all(*timed_outcomes):
+    """Return the entries for slow queries, each given as (time, outcome)."""
+    entries, clock = [], [0.0]
+
+    async def run():
+        log = SlowQueryLog(entries.append, lambda _: "/shop", lambda: clock[0])
+        for clock[0], outcome in timed_outcomes:
+            log.add(SlowQuery(1.5, Caller(), b'{"query":"f(1)"}', outcome, "a=b", "PRIVATE"))
+        for iterations in range(len(timed_outcomes) + 1):
+            assert len(entries) <= iterations
+            await asyncio.sleep(0)
+
+    asyncio.run(run())
+    return entries
+
+
+def test_error_is_logged_by_its_code_only():
+    error = b'{"code":"abort","message":"PRIVATE","abort":"PRIVATE"}'
+    entries = log_all(
+        (0, QueryResponse(400, error, "PRIVATE", 1, 1)), (0, DeadlineExceeded("PRIVATE"))
+    )
+    assert [(400, "abort"), (440, "time_out")] == [(e["status"], e["outcome"]) for e in entries]
+    assert "PRIVATE" not in str(entries)
+
+
+def test_entries_beyond_the_rate_are_counted_in_the_next_one():
+    response = QueryResponse(200, b"1", "", 1, 1)
+    entries = log_all(*[(0, response)] * 100, (0.5, response), (0.5, response))
+    expected = [None] * BURST_ENTRIES_MAX + [100 - BURST_ENTRIES_MAX]
+    assert expected == [entry.get("suppressed") for entry in entries]

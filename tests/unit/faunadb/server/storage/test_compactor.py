@@ -1,0 +1,117 @@
+"""Tests of the online compaction of the state file (safety rule 30 in docs/internals/safety.md)."""
+
+import errno
+from collections.abc import Iterator
+from itertools import count, islice
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from faunadb.disk.live_state import LiveState, StateCopy
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.server.storage.compactor import Compactor, Pause, Step
+from faunadb.store.keyspace.ports import KeyValue
+from faunadb_sim.disk import PowerLoss, SimDisk
+from support.disk.member import Storage
+
+
+def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
+    with state.read() as reader:
+        return dict(reader.scan(b"", None))
+
+
+def filled_storage() -> Storage:
+    storage = Storage(SimDisk(Random(1)), Random(2))
+    storage.open()
+    storage.append(20)
+    storage.commit_and_apply()
+    return storage
+
+
+def start(storage: Storage) -> tuple[Compactor, Iterator[Step]]:
+    compactor = Compactor(storage.opened, step_pairs=5)
+    return compactor, compactor.run(lambda: False, lambda: False)
+
+
+def finish(storage: Storage, steps: Iterator[Step]) -> None:
+    for step in steps:
+        if step is Pause.SWITCHED:
+            storage.opened.remove_old()
+        elif step is not Pause.YIELD:
+            step()
+
+
+def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
+    rng, state = Random(1), LiveState(LmdbEngine(tmp_path, "old"))
+    keys = [b"%05d" % number for number in range(2000)]
+    with state.write() as writer:
+        writer.put_many((key, bytes(500)) for key in keys)
+    with state.write() as writer:
+        writer.delete_many(rng.sample(keys, 1500))
+    copy = state.copy = StateCopy(state.engine, LmdbEngine(tmp_path, "new"), 2)
+    while not copy.is_complete:
+        copy.step(lambda: False, 20)
+        with state.write() as writer:
+            writer.put_many((key, rng.randbytes(8)) for key in rng.sample(keys, 3))
+            writer.delete_many(rng.sample(keys, 3))
+
+    assert pairs_of(state) == pairs_of(copy.target)
+    assert copy.target.data_bytes() < state.engine.data_bytes() // 2
+
+
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_crash_at_any_step_of_a_compaction_leaves_a_complete_state(loses_power: bool) -> None:
+    """After a process crash the state is also reused, not rebuilt."""
+    for operation in count(1):
+        storage = filled_storage()
+        expected, last = pairs_of(storage.opened.state), storage.disk.operations + operation
+
+        def crash(number: int, *_: str, last: int = last) -> None:
+            if number == last:
+                raise PowerLoss
+
+        storage.disk.plan = crash
+        try:
+            finish(storage, start(storage)[1])
+        except PowerLoss:
+            storage.disk.lose_power() if loses_power else storage.disk.crash_process()
+        else:
+            break
+        state = storage.open().state  # checks the state against the log
+
+        assert loses_power or expected == pairs_of(state)
+        assert 1 == sum(name.startswith("state-") for name in storage.disk.list(""))
+    assert operation > 5
+
+
+def test_compaction_waits_for_an_open_write_transaction() -> None:
+    """The transaction began without the copy, which would therefore miss it."""
+    storage = filled_storage()
+    compactor, steps = start(storage)
+    with storage.opened.state.write() as writer:
+        writer.put_many([(b"a", b"new")])
+        finish(storage, islice(steps, 50))
+        assert storage.opened.state.copy is None
+    finish(storage, steps)
+
+    assert (1, b"new") == (compactor.completed, pairs_of(storage.opened.state)[b"a"])
+
+
+def test_failure_to_write_the_copy_leaves_the_state_in_use() -> None:
+    storage = filled_storage()
+    engine = storage.opened.engine
+
+    def fail(_: int, operation: str, path: str) -> None:
+        if (operation, path) == ("force_sync", "state-2"):
+            raise OSError(errno.ENOSPC, "full")
+
+    storage.disk.plan = fail
+    compactor, steps = start(storage)
+    compactor.request()
+    finish(storage, steps)
+
+    assert ("idle", 0) == (compactor.state, compactor.completed)
+    assert "cannot write the new state file" in compactor.error
+    assert engine is storage.opened.engine
+    assert "state-2" not in storage.disk.list("")

@@ -1,0 +1,605 @@
+"""Tests of taking, dropping, sending and installing snapshots, and of scrubbing the state.
+
+They use a simulated disk and a real event loop. "Safety rule" refers to docs/internals/safety.md.
+"""
+
+import asyncio
+import errno
+import threading
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from faunadb.disk.flusher import Flusher
+from faunadb.disk.ports import CopyAborted
+from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
+from faunadb.disk.snapshots import TAKING, Snapshot
+from faunadb.disk.space import MIB, SNAPSHOT_LOG_BYTES, admit, last_reserve_bytes
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SealedSegment
+from faunadb.errors import Corrupt
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.ports import LogRestart, Verdict, WriteCost
+from faunadb.raft.entries import Index, MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot, Write
+from faunadb.server.storage.scrubber import Scrubber
+from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
+from faunadb.store.keyspace.ports import KeyValue
+from faunadb_sim.disk import SimDisk, SimEngines
+from support.disk.member import Storage, describe
+
+HANG_S = 60.0
+PLENTY_BYTES = 1 << 40
+LAST_RESERVE_BYTES = last_reserve_bytes(0)
+SHORT_BYTES = LAST_RESERVE_BYTES + 50_000  # free space that is enough only for a snapshot
+TWO = MemberId(2)
+
+
+class FakeLog:
+    """A log that records restarts and compactions."""
+
+    def __init__(self) -> None:
+        self.restarts: list[LogRestart] = []
+        self.compactions: list[Index] = []
+
+    def submit(self, write: Write | LogRestart) -> None:
+        assert isinstance(write, LogRestart)
+        self.restarts.append(write)
+
+    def compact(self, through: Index) -> None:
+        self.compactions.append(through)
+
+    def oldest_sync_age_s(self) -> float:
+        return 0.0
+
+    def close(self) -> None:
+        """Do nothing."""
+
+
+class Harness:
+    """A `SnapshotManager` on one member's storage, with its callbacks recorded.
+
+    `transfer_succeeds` is the result of every transfer, or None for a manager that cannot send. If
+    `arrives` is given, each transfer waits for it.
+    """
+
+    def __init__(
+        self,
+        *,
+        transfer_succeeds: bool | None = None,
+        arrives: asyncio.Event | None = None,
+        existing_log_bytes: int = 0,  # WAL written by earlier processes
+    ) -> None:
+        self.disk = SimDisk(Random(1), capacity_bytes=PLENTY_BYTES)
+        self.storage = Storage(self.disk, Random(2))
+        self.directory = self.storage.open()
+        self.apply_writes()
+        if existing_log_bytes:
+            self.directory.wal._sealed.append(SealedSegment(1, 1 << 40, existing_log_bytes))
+        self.log = FakeLog()
+        self.swapped: list[KeyValue] = []
+        self.transfers: list[tuple[MemberId, Snapshot]] = []
+        self.events = 0
+        self.fatal: list[BaseException] = []
+        flusher = Flusher(
+            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal.append
+        )
+        self.flusher = flusher
+
+        async def transfer(to: MemberId, snapshot: Snapshot) -> bool:
+            assert to == self.manager.sending
+            self.transfers.append((to, snapshot))
+            if arrives is not None:
+                await arrives.wait()
+            return bool(transfer_succeeds)
+
+        chosen: Transfer | None = transfer
+        self.manager = SnapshotManager(
+            self.directory,
+            self.disk,
+            self.log,
+            flusher,
+            transfer=None if transfer_succeeds is None else chosen,
+            swapped=self.swapped.append,
+            verify_hash=lambda _start, _end: True,
+            act=self._act,
+            on_fatal=self.fatal.append,
+        )
+
+    def _act(self, event: Callable[[], None]) -> None:
+        self.events += 1
+        event()
+
+    def apply_writes(self, count: int = 1) -> None:
+        for _ in range(count):
+            self.storage.append(1)
+            self.storage.commit_and_apply()
+
+    def set_free_space(self, free_bytes: int) -> None:
+        self.disk.capacity_bytes = PLENTY_BYTES
+        used = PLENTY_BYTES - self.disk.free_bytes()
+        self.disk.capacity_bytes = used + free_bytes
+
+    def tick(self, *, may_start: bool) -> None:
+        self.manager.tick(Index(self.storage.applied), may_start=may_start)
+
+    def set_least_space_for_writes(self) -> None:
+        """Shrink the volume until it has just enough space for ordinary writes."""
+        self.manager.policy.admission, free_bytes = None, LAST_RESERVE_BYTES
+        while True:
+            self.set_free_space(free_bytes)
+            if admit(self.manager.policy._measure(Index(self.storage.applied))).available:
+                return
+            free_bytes += 500
+
+    async def take_snapshot(self) -> bool:
+        """Request a snapshot of the current state and return whether it was taken."""
+        self.tick(may_start=True)
+        return await self.manager.take_now()
+
+    def receive(self, count: int = 9) -> SnapshotMeta:
+        """Store a snapshot that another member took after `count` rounds of writes."""
+        other = Storage(SimDisk(Random(3)), Random(4), member_id=2)
+        other.open()
+        for _ in range(count):
+            other.append(1)
+            other.commit_and_apply()
+        other.snapshot()
+        taken = other.opened.snapshots.newest()
+        assert taken is not None
+        source = ChunkReader(other.disk, taken)
+        receiver = Receiver(
+            self.disk,
+            SimEngines(self.disk),
+            self.directory.identity,
+            self.directory.snapshots,
+            describe,
+        )
+        at = receiver.begin(source.manifest_block, source.digest)
+        while at < source.data_bytes:
+            at = receiver.add(at, source.chunk(at))
+        return receiver.finish().meta
+
+    @property
+    def indexes(self) -> list[int]:
+        return [snapshot.id.index for snapshot in self.directory.snapshots.all()]
+
+
+@asynccontextmanager
+async def running(harness: Harness) -> AsyncIterator[Harness]:
+    """Run the manager's tasks. If they crash, the test fails instead of waiting forever."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(harness.manager.run())
+            # The simulated engine is not thread-safe, so the scrubber's initial scan on the
+            # snapshot thread must finish before the test writes.
+            await until(lambda: harness.manager._scrubber.completed_scans)
+            yield harness
+            task.cancel()
+    finally:
+        harness.flusher.stop()
+        assert not harness.fatal
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(HANG_S):
+        while not condition():  # noqa: ASYNC110 - other threads change the condition
+            await asyncio.sleep(0.001)
+
+
+def test_snapshot_is_taken_after_enough_writes() -> None:
+    """The log is compacted up to the older of the two snapshots (safety rules 17 and 21)."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            harness.tick(may_start=True)
+            assert [] == harness.indexes
+            for number in (1, 2, 3):
+                harness.apply_writes()
+                harness.directory.engine.end_write(SNAPSHOT_LOG_BYTES + 1)  # type: ignore[attr-defined]
+                harness.tick(may_start=True)
+                await until(lambda n=number: len(harness.indexes) >= min(n, 2))  # type: ignore[misc]
+                newest = harness.storage.applied
+                await until(lambda i=newest: harness.indexes[-1] == i)  # type: ignore[misc]
+            assert 2 == len(harness.indexes)
+            harness.manager.tick(Index(20_000), may_start=True)
+            assert harness.indexes[0] == harness.log.compactions[-1]
+            assert harness.indexes[1] == harness.manager.newest().id.index  # type: ignore[union-attr]
+
+    asyncio.run(run())
+
+
+def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
+    """Such a tick still sees the log size that made the running snapshot due."""
+
+    async def run() -> None:
+        harness, loop = (
+            Harness(existing_log_bytes=2 * SNAPSHOT_LOG_BYTES),
+            asyncio.get_running_loop(),
+        )
+        copies: list[str] = []
+
+        async def tick() -> None:
+            harness.tick(may_start=True)
+
+        def copy_to(path: str, check_cancelled: Callable[[], None]) -> None:
+            copies.append(path)
+            asyncio.run_coroutine_threadsafe(tick(), loop).result()
+            engine.copy_to(path, check_cancelled)
+
+        engine = harness.directory.engine
+        slow: Any = SimpleNamespace(
+            copy_to=copy_to,
+            read=engine.read,
+            usage=engine.usage,
+            written_bytes=engine.written_bytes,
+        )
+        harness.directory.state.engine = slow
+        async with running(harness):
+            assert await harness.take_snapshot()
+            assert await harness.take_snapshot()
+        assert 2 == len(copies)
+
+    asyncio.run(run())
+
+
+def test_due_snapshot_waits_for_permission_and_reports_its_stage() -> None:
+    async def run() -> None:
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES + 1)) as harness:
+            stages: set[SnapshotStage] = set()
+
+            def record_stage(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("pwrite", f"{TAKING}/data.mdb"):
+                    stages.add(harness.manager.stage)
+
+            harness.disk.plan = record_stage
+            for _ in range(3):
+                harness.tick(may_start=False)
+                await asyncio.wrap_future(harness.manager._executor.submit(int))
+            assert (SnapshotStage.DUE, []) == (harness.manager.stage, harness.indexes)
+            harness.tick(may_start=True)
+            await until(
+                lambda: harness.indexes and harness.manager.stage is not SnapshotStage.TAKING
+            )
+            assert {SnapshotStage.TAKING} == stages
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("log_bytes", "free_bytes"),
+    [
+        (2 * SNAPSHOT_LOG_BYTES + 1, PLENTY_BYTES // 2),
+        (SNAPSHOT_LOG_BYTES + 1, 8 * MIB),
+    ],
+)
+def test_long_log_or_low_space_starts_snapshot_without_permission(
+    log_bytes: int, free_bytes: int
+) -> None:
+    async def run() -> None:
+        async with running(Harness(existing_log_bytes=log_bytes)) as harness:
+            harness.set_free_space(free_bytes)
+            harness.tick(may_start=False)
+            await until(lambda: harness.indexes)
+
+    asyncio.run(run())
+
+
+def test_log_written_before_restart_counts_toward_a_snapshot() -> None:
+    """Otherwise a member that restarts often would never compact its log."""
+
+    async def run() -> None:
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES + 1)) as harness:
+            harness.tick(may_start=True)
+            await until(lambda: harness.indexes)
+
+    asyncio.run(run())
+
+
+def test_recent_entries_stay_in_memory() -> None:
+    """Up to 50,000 entries or 32 MiB are kept, so a briefly absent follower needs no disk reads."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            harness.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
+            assert 0 == harness.manager.tick(Index(100), may_start=True), "below the count limit"
+            harness.directory.engine.end_write(LOG_MEMORY_BYTES - MIB)  # type: ignore[attr-defined]
+            assert 0 == harness.manager.tick(Index(110), may_start=True), "within the size limit"
+            harness.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
+            assert 100 == harness.manager.tick(Index(115), may_start=True)
+            assert 10_000 == harness.manager.tick(Index(60_000), may_start=True), (
+                "entries must leave memory even without a snapshot"
+            )
+
+    asyncio.run(run())
+
+
+def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
+    """Otherwise the receiver would need a newer snapshot after every transfer."""
+    arrived = asyncio.Event()
+
+    async def run() -> None:
+        harness = Harness(transfer_succeeds=True, arrives=arrived)
+        async with running(harness):
+            assert await harness.take_snapshot()
+            results: list[bool] = []
+            harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
+            await until(lambda: harness.transfers)
+            (_, snapshot), *_ = harness.transfers
+            for _ in range(3):
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            harness.tick(may_start=True)
+            assert snapshot.id.index == max(harness.log.compactions)
+            arrived.set()
+            await until(lambda: results)
+            harness.tick(may_start=True)
+            assert snapshot.id.index < max(harness.log.compactions)
+
+    asyncio.run(run())
+
+
+def test_slow_receiver_does_not_fill_the_disk() -> None:
+    """If a write has to wait, the log is compacted beyond the snapshot that is being sent."""
+    never = asyncio.Event()
+
+    async def run() -> None:
+        harness = Harness(transfer_succeeds=True, arrives=never)
+        async with running(harness):
+            assert await harness.take_snapshot()
+            harness.manager.send(SendSnapshot(TWO, Index(1)), lambda _: None)
+            await until(lambda: harness.transfers)
+            (_, snapshot), *_ = harness.transfers
+            for _ in range(3):
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            harness.set_free_space(SHORT_BYTES)
+            harness.tick(may_start=True)
+            assert snapshot.id.index == max(harness.log.compactions)
+            cost = WriteCost(stored=50_000)
+            assert Verdict.WAIT is harness.manager.check(cost, only_deletes=True)
+            harness.tick(may_start=True)
+            assert snapshot.id.index < max(harness.log.compactions)
+            never.set()
+
+    asyncio.run(run())
+
+
+def test_low_space_drops_the_older_snapshot_and_refuses_writes() -> None:
+    """Ordinary writes are refused before deletes, and backups still work (safety rule 21)."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            assert harness.manager.may_write(only_deletes=False), "before the first tick"
+            for _ in range(2):
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            assert 2 == len(harness.indexes)
+            harness.set_free_space(SHORT_BYTES)
+            harness.tick(may_start=True)
+            assert not harness.manager.may_write(only_deletes=False)
+            assert harness.manager.may_write(only_deletes=True)
+            await until(lambda: 1 == len(harness.indexes))
+            harness.apply_writes()
+            assert await harness.take_snapshot()
+            await asyncio.wrap_future(harness.manager._executor.submit(int))
+            harness.directory.snapshots.drop_older()
+            harness.set_free_space(LAST_RESERVE_BYTES - 1)
+            harness.tick(may_start=True)
+            assert not harness.manager.may_write(only_deletes=True)
+            harness.set_free_space(PLENTY_BYTES // 2)
+            harness.tick(may_start=True)
+            assert harness.manager.may_write(only_deletes=False)
+
+    asyncio.run(run())
+
+
+def test_snapshot_being_removed_counts_as_free_space() -> None:
+    """Freeing gigabytes takes seconds, and writes must not be refused during that time."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            for _ in range(2):
+                harness.apply_writes(20)
+                assert await harness.take_snapshot()
+            older, _ = harness.directory.snapshots.all()
+            harness.set_least_space_for_writes()
+            may_write: list[bool] = []
+
+            def tick(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("remove", older.path):
+                    harness.tick(may_start=False)
+                    may_write.append(harness.manager.may_write(only_deletes=False))
+
+            harness.disk.plan = tick
+            harness.directory.snapshots.drop_older()
+            assert [True] == may_write
+
+    asyncio.run(run())
+
+
+def test_snapshot_in_progress_uses_its_reserved_space() -> None:
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            harness.apply_writes(20)
+            harness.tick(may_start=False)
+            harness.set_least_space_for_writes()
+            loop, may_write = asyncio.get_running_loop(), list[bool]()
+
+            async def tick() -> None:
+                harness.tick(may_start=False)
+                may_write.append(harness.manager.may_write(only_deletes=False))
+
+            def when_copied(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("fdatasync", f"{TAKING}/data.mdb"):
+                    asyncio.run_coroutine_threadsafe(tick(), loop).result()
+
+            harness.disk.plan = when_copied
+            assert await harness.take_snapshot()
+            assert [True] == may_write
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("error", [CopyAborted("grew"), OSError(errno.ENOSPC, "full")])
+def test_failed_snapshot_is_cleaned_up_and_can_be_retried(error: Exception) -> None:
+    """The copy fails because the state grew too fast or the disk filled up."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            harness.apply_writes()
+            harness.disk.plan = failing("pwrite", f"{TAKING}/data.mdb", error)
+            assert not await harness.take_snapshot()
+            harness.disk.plan = None
+            assert not any(name.endswith(".tmp") for name in harness.disk.list(""))
+            assert await harness.take_snapshot()
+
+    asyncio.run(run())
+
+
+def failing(operation: str, path: str, error: Exception) -> Callable[[int, str, str], None]:
+    def plan(_: int, actual_operation: str, actual_path: str) -> None:
+        if (actual_operation, actual_path) == (operation, path):
+            raise error
+
+    return plan
+
+
+@pytest.mark.parametrize(
+    ("transfer_succeeds", "expected"), [(True, True), (False, False), (None, False)]
+)
+def test_requested_snapshot_is_sent_and_its_result_reported(
+    transfer_succeeds: bool | None, expected: bool
+) -> None:
+    """A new snapshot is taken if the newest one is before the requested index."""
+
+    async def run() -> None:
+        async with running(Harness(transfer_succeeds=transfer_succeeds)) as harness:
+            harness.apply_writes(3)
+            results: list[bool] = []
+            request = SendSnapshot(TWO, Index(harness.storage.applied))
+            harness.manager.send(request, results.append)
+            harness.manager.send(request, results.append)
+            await until(lambda: 2 == len(results))
+            assert [expected] * 2 == results
+            assert 0 == harness.manager.sending
+            if transfer_succeeds is not None:
+                assert [harness.storage.applied] * 2 == [
+                    snapshot.id.index for _, snapshot in harness.transfers
+                ]
+
+    asyncio.run(run())
+
+
+def test_send_fails_when_the_queue_is_full() -> None:
+    """The leader retries the request later."""
+
+    async def run() -> None:
+        harness = Harness()
+        results: list[bool] = []
+        for _ in range(65):
+            harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
+        assert [False] == results
+        harness.flusher.stop()
+
+    asyncio.run(run())
+
+
+def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
+    """The copy can take a long time and must not delay heartbeats."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            meta, old = harness.receive(), harness.directory.engine
+            copying, resume = threading.Event(), threading.Event()
+
+            def slow(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("pwrite", "state-2/data.mdb"):
+                    copying.set()
+                    assert resume.wait(HANG_S)
+
+            harness.disk.plan = slow
+            results: list[str] = []
+            harness.manager.install(meta, lambda: results.append("installed"))
+            (restart,) = harness.log.restarts
+            assert [] == results, "installed before the WAL recorded the restart"
+            harness.manager.restart_recorded(restart.token)
+            await until(copying.is_set)
+            for _ in range(20):  # the loop runs, and the old state serves reads
+                await asyncio.sleep(0)
+                harness.tick(may_start=True)
+                with old.read() as reader:
+                    assert reader.get(b"k000001")
+            assert [] == results
+            assert old is harness.directory.engine
+            resume.set()
+            await until(lambda: results)
+            assert ["installed"] == results
+            assert [harness.directory.state] == harness.swapped
+            with harness.directory.engine.read() as reader:
+                assert reader.get(b"k%06d" % meta.id.index)
+            await until(lambda: "state-1" not in harness.disk.list(""))
+
+    asyncio.run(run())
+
+
+def test_requested_snapshot_is_installed_even_if_a_newer_one_arrived() -> None:
+    """No local snapshot is taken while the installation is pending."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            first, second = harness.receive(9), harness.receive(12)
+            assert first.id.index < second.id.index
+            results: list[int] = []
+            harness.manager.install(first, lambda: results.append(first.id.index))
+            assert not await harness.take_snapshot(), "the state is about to be replaced"
+            harness.manager.restart_recorded(harness.log.restarts[0].token)
+            await until(lambda: results)
+            with harness.directory.engine.read() as reader:
+                assert reader.get(b"k%06d" % first.id.index)
+                assert reader.get(b"k%06d" % (first.id.index + 1)) is None
+            assert await harness.take_snapshot()
+
+    asyncio.run(run())
+
+
+def test_scrubber_scans_the_state_repeatedly() -> None:
+
+    async def run() -> None:
+        harness = Harness()
+        harness.apply_writes(300)
+        scrubber = Scrubber(
+            lambda: harness.directory.engine,
+            lambda _start, _end: True,
+            batch_interval_s=0.0,
+            scan_interval_s=0.001,
+        )
+        executor = harness.manager._executor
+        task = asyncio.create_task(scrubber.run(executor))
+        await until(lambda: scrubber.completed_scans >= 3)
+        task.cancel()
+        harness.flusher.stop()
+
+    asyncio.run(run())
+
+
+def test_checksum_mismatch_in_the_state_is_fatal() -> None:
+    """The member exits and rebuilds the state at its next start (safety rule 18)."""
+
+    class CorruptEngine:
+        def read(self) -> object:
+            raise Corrupt("state", "the value of key 00 does not match its checksum")
+
+    async def run() -> None:
+        harness = Harness()
+        harness.flusher.stop()
+        harness.directory.state.engine = CorruptEngine()  # type: ignore[assignment]
+        task = asyncio.create_task(harness.manager.run())
+        await until(lambda: harness.fatal)
+        task.cancel()
+        assert ["state"] == [getattr(error, "reason", "") for error in harness.fatal]
+
+    asyncio.run(run())
