@@ -119,7 +119,7 @@ class Links:
         sender: Any = host
         sender.send, sender.send_node = self.send, self.send_node
         host.member._effects._peers = self  # noqa: SLF001
-        host.member._peers = self  # noqa: SLF001
+        host.member._messenger._peers = self  # noqa: SLF001
 
     def set_peers(self, configuration: Any) -> None:
         pass

@@ -166,22 +166,6 @@ class Process:
         nonce = directory.identity.nonce
         self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)
         self.core.on_transition = self._on_transition
-        self.member = Member(
-            identity=directory.identity,
-            core=self.core,
-            state=self.state,
-            log=self.log,
-            stored_log=SimStoredLog(scheduler, host.disk, host.later, host.act),
-            peers=SimPeers(host.network, member_id, nonce, host.checker.sent),
-            snapshots=self.snapshots,
-            clock=host.clock,
-            random=SimRandom(scheduler),
-            process=process,
-            saved_time=host.saved_time(),
-        )
-
-    def _open_state(self, process: bytes) -> ObservedState:
-        host = self._host
         workers = SimWorkers(
             host.scheduler,
             host.query_engine,
@@ -191,10 +175,25 @@ class Process:
             later=host.later,
             act=host.act,
         )
+        self.member = Member(
+            identity=directory.identity,
+            core=self.core,
+            state=self.state,
+            engine=host.query_engine,
+            workers=workers,
+            log=self.log,
+            stored_log=SimStoredLog(scheduler, host.disk, host.later, host.act),
+            peers=SimPeers(host.network, member_id, nonce, host.checker.sent),
+            snapshots=self.snapshots,
+            clock=host.clock,
+            random=SimRandom(scheduler),
+            saved_time=host.saved_time(),
+        )
+
+    def _open_state(self, process: bytes) -> ObservedState:
+        host = self._host
         state = ObservedState(
             self.directory.state,
-            host.query_engine,
-            workers,
             host.clock,
             process,
             supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
@@ -220,7 +219,7 @@ class Process:
 
     def check_first_time(self) -> None:
         """Tell the checker if the first time of a rebooted member came from the wall clocks."""
-        time = self.member.cluster_time()
+        time = self.member.coordinator.cluster_time()
         self.knows_time = time is not None
         if time is not None and time.is_provisional:
             self._host.checker.time_was_lost()
@@ -480,7 +479,7 @@ class Host:
     def _end(self) -> None:
         if self.process is None:
             return
-        if (time := self.member.cluster_time()) is not None:
+        if (time := self.member.coordinator.cluster_time()) is not None:
             self._saved_time = time, self.clock.uptime_us()
         self.process = None
         self._next_generation()
@@ -570,7 +569,7 @@ class Host:
 
     def _check_time(self) -> None:
         """Check cluster time against the true time, if this member leads."""
-        leadership = self.member.leadership
+        leadership = self.member.leadership.leader
         if leadership is not None:
             lead_us = leadership.time_us - EPOCH_US - self.scheduler.now_us
             self.checker.check_time(self.id, lead_us)

@@ -328,7 +328,7 @@ class Simulation:
 
     def _leader(self) -> Host | None:
         for host in self.hosts.values():
-            if host.process is not None and host.member.leadership is not None:
+            if host.process is not None and host.member.leadership.leader is not None:
                 return host
         return None
 
@@ -337,7 +337,7 @@ class Simulation:
         if leader is None:
             return False
         if not leader.member.state.is_open:
-            leader.do(leader.member.enable_writes)
+            leader.do(leader.member.leadership.enable_writes)
         return leader.member.state.is_open
 
     def _is_scaled_up(self) -> bool:
@@ -374,7 +374,7 @@ class Simulation:
         leader = self._leader()
         if leader is None:
             return False
-        time = leader.member.cluster_time()
+        time = leader.member.coordinator.cluster_time()
         if time is not None and abs(time.offset_us) > STEP_MAX_US:
             return True  # the median is in doubt, so the leader does not act on it
         voters = leader.member.core.configuration[1].voters

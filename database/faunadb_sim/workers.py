@@ -9,24 +9,19 @@ from functools import partial
 
 from faunadb.disk.ports import Engine
 from faunadb.errors import DeadlineExceeded, FaunaError
-from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
-from faunadb.model.codec import QueryResponse
-from faunadb.node.leader.leader import Evaluated
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Query
+from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
+from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
-from faunadb.store.writes.effects import Effects
 from faunadb_sim.log import Later
 from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
-_OnResult = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
-
-class SimWorkers:
-    """Implements `Workers` for one process lifetime."""
+class SimWorkers(Workers):
+    """The workers of one process lifetime."""
 
     def __init__(
         self,
@@ -48,61 +43,30 @@ class SimWorkers:
         self._worker_number, self._later, self._act = worker_number, later, act
         self._ids: dict[int, IdSource] = {}
 
-    def write(
-        self,
-        query: Query,
-        ts: int,
-        term: int,
-        deadline_s: float,
-        done: Callable[[Evaluated | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
+    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+        def evaluate() -> None:
+            outcome = self._evaluate(Job(query, ts, term, "", self._worker_number(), share=1))
+            delay_us = self._scheduler.uniform_us(0, 20 * US_PER_MS)
+            self._later(delay_us, "worker done", partial(finish, outcome))
 
-        self._queue(query, ts, term, deadline_s, on_result)
+        def finish(outcome: JobResult | FaunaError) -> None:
+            if self._clock.monotonic_s() >= deadline_s:
+                outcome = DeadlineExceeded("The query took too long.")
+            self._act(partial(done, outcome))
 
-    def read(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[QueryResponse | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
-
-        self._queue(query, ts, 0, deadline_s, on_result)
+        self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "worker begin", evaluate)
 
     def cancel(self, query: Query) -> None:
         """Let the job finish, as a real one does if its result is already on the way."""
 
-    def _queue(
-        self, query: Query, ts: int, term: int, deadline_s: float, on_result: _OnResult
-    ) -> None:
-        evaluated: list[tuple[QueryResponse, Effects]] = []
-
-        def evaluate() -> None:
-            evaluated.append(self._evaluate(query, ts, term))
-            self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "worker done", finish)
-
-        def finish() -> None:
-            late = self._clock.monotonic_s() >= deadline_s
-            outcome = DeadlineExceeded("The query took too long.") if late else evaluated[0]
-            self._act(lambda: on_result(outcome))
-
-        self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "worker begin", evaluate)
-
-    def _evaluate(self, query: Query, ts: int, term: int) -> tuple[QueryResponse, Effects]:
-        number = self._worker_number()
-        ids = self._ids.setdefault(number, IdSource(number, 1))
+    def _evaluate(self, job: Job) -> JobResult | FaunaError:
+        ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         with self._engine().read() as reader:
-            schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
-            if term:
-                params = EvaluationParams(ts, budget, lambda: False, ids.generate)
-                return self._query_engine.evaluate_write_on_state(
-                    query, schemas, reader, params, term
-                )
-            root = self._query_engine.view(
-                reader, partial(schemas.at, reader, ts=ts), ts, ids.generate
+            return evaluate_job(
+                job,
+                reader,
+                engine=self._query_engine,
+                schemas=SchemaCache(),
+                ids=ids,
+                clock=self._clock,
             )
-            return self._query_engine.execute_with_effects(query, root, budget, (0, 0), term)

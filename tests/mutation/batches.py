@@ -15,7 +15,7 @@ MUTATIONS = (
     Mutation(
         name="batch is written before every member can decode it",
         file="node/member.py",
-        old="return self.state.feature_level >= BATCH_FEATURE_LEVEL",
+        old="return state.feature_level >= BATCH_FEATURE_LEVEL",
         new="return True",
         test=f"{BATCHES}::test_nothing_is_batched_until_every_member_is_upgraded",
     ),

@@ -19,7 +19,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="new leader's timestamps ignore earlier timestamps",
-        file="node/member.py",
+        file="node/leader/leadership.py",
         old="counter=TimestampCounter(highest_us),",
         new="counter=TimestampCounter(0),",
         test=f"{TESTS}/cluster/test_clock.py::test_new_leader_starts_above_all_issued_timestamps",
@@ -166,8 +166,8 @@ MUTATIONS = (
     ),
     Mutation(
         name="read misses applied entries that are not flushed",
-        file="node/state/applied.py",
-        old="self.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))",
+        file="node/state/reads.py",
+        old="self._state.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))",
         new="self._read_batch(reads)",
         test=f"{BOUNDED}::test_large_entry_is_stored_in_slices_and_reads_wait_for_it",
     ),
@@ -209,13 +209,13 @@ MUTATIONS = (
     Mutation(
         name="write overtakes a staged transaction",
         file="node/leader/leader.py",
-        old="elif not self._has_lease or self._is_staging:",
-        new="elif not self._has_lease:",
+        old="elif not self.has_lease or self._is_staging:",
+        new="elif not self.has_lease:",
         test=f"{BOUNDED}::test_queries_wait_while_large_transaction_is_staged",
     ),
     Mutation(
         name="unproven read runs in a worker that discards its writes",
-        file="node/state/applied.py",
+        file="node/state/reads.py",
         old="if self._is_read_only_at(read.query, read.ts) else",
         new="if True else",
         test=f"{BOUNDED}::test_large_schema_is_loaded_in_bounded_steps",
@@ -229,8 +229,8 @@ MUTATIONS = (
     ),
     Mutation(
         name="follower reads before it has applied the read point",
-        file="node/member.py",
-        old="        if index <= self.state.applied:\n",
+        file="node/state/reads.py",
+        old="        if index <= self._state.applied:\n",
         new="        if True:\n",
         test=f"{TESTS}/state/test_pending_reads.py::test_follower_waits_until_read_point_is_applied",
     ),
@@ -250,7 +250,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="leader with a skewed clock keeps its leadership",
-        file="node/member.py",
+        file="node/coordinator.py",
         old="if not self._cluster_clock.is_own_clock_wrong():",
         new="if True:",
         test=f"{TESTS}/cluster/test_clock.py::test_one_skewed_clock_does_not_affect_timestamps",
@@ -309,7 +309,7 @@ MUTATIONS = (
     Mutation(
         name="expired reads are kept while the WAL is stalled",
         file="node/member.py",
-        old="            self._pending_reads.drop_expired(self._clock.monotonic_s())\n",
+        old="            self.reads.pending.drop_expired(self._clock.monotonic_s())\n",
         new="",
         test=f"{TESTS}/state/test_pending_reads.py::test_pending_reads_expire_at_deadline",
     ),
@@ -322,7 +322,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="all voters take snapshots at the same time",
-        file="node/member.py",
+        file="node/coordinator.py",
         old="may_start=ticket == GRANTED",
         new="may_start=ticket is not None",
         test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_take_snapshots_one_at_a_time",

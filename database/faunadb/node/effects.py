@@ -16,7 +16,7 @@ from typing import Protocol
 
 from faunadb.ports import Log, Peers
 from faunadb.raft.core import Core
-from faunadb.raft.entries import Configuration, Entry, SnapshotMeta
+from faunadb.raft.entries import Entry, SnapshotMeta
 from faunadb.raft.events import (
     EMPTY,
     Applied,
@@ -36,16 +36,22 @@ from faunadb.raft.events import (
 EVENTS_WAITING_MAX = 100_000  # far more than one batch can cause, so exceeding it indicates a loop
 
 
-class EffectHandler(Protocol):
-    """The effects that are not log writes or Raft messages. Implemented by `Member`."""
+class Proposer(Protocol):
+    """The source of new log entries and ReadIndex rounds. Implemented by `Leadership`."""
 
     def take_payloads(self) -> list[bytes]:
         """Return the payloads evaluated since the last call, to propose before the next event."""
         ...
 
-    def apply(self, entries: tuple[Entry, ...]) -> None: ...
-
     def read_ready(self, ready: ReadReady) -> None: ...
+
+    def resign(self) -> None: ...
+
+
+class EffectHandler(Protocol):
+    """The remaining effects that are not log writes or messages. Implemented by `Member`."""
+
+    def apply(self, entries: tuple[Entry, ...]) -> None: ...
 
     def install_snapshot(self, meta: SnapshotMeta) -> None: ...
 
@@ -55,18 +61,17 @@ class EffectHandler(Protocol):
 
     def role_changed(self, change: RoleChange) -> None: ...
 
-    def configuration_changed(self, configuration: Configuration) -> None: ...
-
     def change_finished(self, result: ChangeResult) -> None: ...
-
-    def proposals_refused(self) -> None: ...
 
 
 class EffectRunner:
     """Feeds events to the Raft core and carries out the resulting updates."""
 
-    def __init__(self, core: Core, log: Log, peers: Peers, handler: EffectHandler) -> None:
-        self._core, self._log, self._peers, self._handler = core, log, peers, handler
+    def __init__(
+        self, core: Core, log: Log, peers: Peers, proposer: Proposer, handler: EffectHandler
+    ) -> None:
+        self._core, self._log, self._peers = core, log, peers
+        self._proposer, self._handler = proposer, handler
         self._events: deque[Event] = deque()
         self._running = False
         self._submitted: Token | None = None  # the latest log write, until it is synced
@@ -108,7 +113,7 @@ class EffectRunner:
         This must run before each event. The leader identifies its writes by log index, and an event
         may make the core append an entry of its own.
         """
-        while payloads := self._handler.take_payloads():
+        while payloads := self._proposer.take_payloads():
             self._run_update(self._core.step(Proposed(payloads)))
 
     def persisted(self, token: Token) -> None:
@@ -128,7 +133,7 @@ class EffectRunner:
             handler.apply(update.committed)
             self._applied = Applied(update.committed[-1].index)
         for ready in update.reads_ready:
-            handler.read_ready(ready)
+            self._proposer.read_ready(ready)
         if update.install_snapshot is not None:
             handler.install_snapshot(update.install_snapshot)
         for snapshot_request in update.send_snapshot:
@@ -153,11 +158,13 @@ class EffectRunner:
         if update.role is not None:
             handler.role_changed(update.role)
         if update.configuration is not None:
-            handler.configuration_changed(update.configuration[1])
+            self._peers.set_peers(update.configuration[1])
         for result in update.changes:
             handler.change_finished(result)
         if update.proposal_dropped:
-            handler.proposals_refused()
+            # The tip already contains the refused batch. The next tick builds a new tip, and writes
+            # that arrive before then are refused too.
+            self._proposer.resign()
 
     def _send(self, messages: tuple[Outgoing, ...]) -> None:
         for outgoing in messages:

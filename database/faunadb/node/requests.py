@@ -1,13 +1,14 @@
-"""The internal form of a client request: its body, its limits and its caller.
+"""The internal form of a client request, and the types that carry it through a member.
 
 The body is kept as received, so forwarding does not re-encode it and every member decodes the same
 bytes. Monotonic clocks are not comparable between members, so a query carries its remaining timeout
 instead of a deadline (safety rule 6 in `docs/internals/safety.md`).
 
-Note: these structs are sent between members as arrays. Add new fields only at the end.
+Note: `Query` and its parts are sent between members as arrays. Add new fields only at the end.
 """
 
 from collections.abc import Callable
+from enum import Enum, auto
 
 import msgspec
 
@@ -16,7 +17,8 @@ from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.exports import ExportRequest
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant
+from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant, TenantPath
+from faunadb.store.writes.effects import Effects
 
 ATTEMPTS_DEFAULT = 5
 HOLD_WITHOUT_LEADER_S = 5.0
@@ -96,6 +98,25 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     is_import: bool = False  # `body` is that of a request to `/import/1`
 
 
+class Access(Enum):
+    """Whether a request writes."""
+
+    READ = auto()
+    WRITE = auto()
+    UNKNOWN = auto()  # the compiler decides
+
+
+def access_of(query: Query) -> Access:
+    """Return what is known about a request without compiling it."""
+    if query.is_import:
+        return Access.WRITE
+    if query.feed is not None or query.export is not None:
+        return Access.READ
+    if query.schema is not None:
+        return Access.WRITE if query.schema.writes else Access.READ
+    return Access.UNKNOWN
+
+
 class NotReadOnly(Exception):
     """A query that was routed as a read must be rerouted to the leader.
 
@@ -107,3 +128,47 @@ class NotReadOnly(Exception):
 Outcome = QueryResponse | FaunaError  # an FQL error is a response, not a FaunaError
 Reply = Callable[[Outcome], None]
 Cancel = Callable[[], None]  # stops a query whose client has gone; it still gets its reply
+
+
+class NotLeader(Exception):
+    """This member is not the leader, or no longer is. Resend the query with its request ID."""
+
+
+Done = Callable[[Outcome | NotLeader], None]
+ReadDone = Callable[[Outcome | NotReadOnly], None]
+
+
+class Write(msgspec.Struct):
+    """A query for the leader to evaluate. `done` is called exactly once."""
+
+    query: Query
+    deadline_s: float
+    done: Done
+
+
+class Read(msgspec.Struct):
+    """A read-only query to evaluate at `ts` microseconds. `done` is called at most once."""
+
+    query: Query
+    ts: int
+    deadline_s: float
+    done: ReadDone
+
+
+def tenant_path(call: Write | Read) -> TenantPath:
+    return call.query.tenant.path
+
+
+class Evaluated(msgspec.Struct, frozen=True):
+    """The result of evaluating a query, before it has a timestamp.
+
+    `response.txn_ts` is 0, and the response data holds placeholders for the transaction time.
+    """
+
+    response: QueryResponse
+    effects: Effects
+
+    @property
+    def writes(self) -> bool:
+        """Whether there are writes to commit. A query that ends in an error writes nothing."""
+        return self.response.http_status == 200 and not self.effects.read_only

@@ -48,7 +48,7 @@ class MemberContext:
             log_bytes=running.directory.wal.total_bytes() if running else 0,
             total_bytes=files.total_bytes(),
             available_bytes=COPIES * max(0, available_data_bytes),
-            writes=running.node.member.admission.local_level().label if running else "all",
+            writes=running.node.member.disk_admission.local_level().label if running else "all",
         )
 
     def newest_snapshot(self) -> SnapshotMeta | None:

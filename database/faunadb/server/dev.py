@@ -146,9 +146,9 @@ async def _elect_and_enable_writes(running: RunningMember) -> None:
     """Elect the only member and enable client writes."""
     node = running.node
     node.act(node.member.campaign_now)
-    while node.member.leadership is None:  # noqa: ASYNC110 - runs only at startup
+    while node.member.leadership.leader is None:  # noqa: ASYNC110 - runs only at startup
         await asyncio.sleep(POLL_S)
     if not running.state.is_open:
-        node.act(node.member.enable_writes)
-    while not (running.state.is_open and node.member.leadership is not None):  # noqa: ASYNC110
+        node.act(node.member.leadership.enable_writes)
+    while not (running.state.is_open and node.member.leadership.leader is not None):  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)

@@ -170,7 +170,7 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
-    admission, workers = running.node.member.tenants, running.workers
+    admission, workers = running.node.member.tenant_admission, running.workers
     for name, help_text, value in (
         (
             "requests_over_rate",
@@ -260,14 +260,14 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "members_diverged",
         "Members whose state hash differs from this member's.",
-        len(member.diverged),
+        len(member.coordinator.diverged),
     )
     yield _gauge(
         "clock_skewed_members",
         "Voters whose clock is more than 1 s off. Reported by the leader.",
-        len(member.clock_skewed_voters),
+        len(member.coordinator.clock_skewed_voters),
     )
-    time = member.cluster_time()
+    time = member.coordinator.cluster_time()
     yield _gauge(
         "cluster_time_offset_seconds",
         "Cluster time minus the median of the voters' wall clocks. Negative if it is behind them.",
@@ -276,7 +276,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "accepting_writes",
         "1 if client writes are enabled and there is disk space for them.",
-        member.state.is_open and member.admission.level().label == "all",
+        member.state.is_open and member.disk_admission.level().label == "all",
     )
     yield _gauge(
         "snapshot_in_progress",

@@ -100,8 +100,6 @@ class RunningMember:
         self.engine = _create_engine(settings, key, incarnation, logger)
         self.state = AppliedState(
             self.directory.state,
-            self.engine,
-            self.workers,
             clock,
             process,
             change_cache_keys=settings.tuning.change_cache_keys,
@@ -122,13 +120,14 @@ class RunningMember:
             identity=identity,
             core=Core(CoreConfig(), identity.member_id, identity.nonce, restored),
             state=self.state,
+            engine=self.engine,
+            workers=self.workers,
             log=self.wal,
             stored_log=self._stored_log,
             peers=peers,
             snapshots=self.snapshots,
             clock=clock,
             random=random,
-            process=process,
             saved_time=self._time_keeper.load(),
         )
         self._audit_writer = AuditWriter(logger.audit)
@@ -161,7 +160,7 @@ class RunningMember:
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
-            group.create_task(self._time_keeper.run(self.node.member.cluster_time))
+            group.create_task(self._time_keeper.run(self.node.member.coordinator.cluster_time))
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
@@ -174,7 +173,7 @@ class RunningMember:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""
         while True:
             await asyncio.sleep(WARM_UP_INTERVAL_S)
-            if self.node.member.leadership is not None:
+            if self.node.member.leadership.leader is not None:
                 self.workers.warm_up()
 
     async def _check_collation(self) -> None:
@@ -197,7 +196,7 @@ class RunningMember:
         result.
         """
         member = self.node.member
-        if member.leadership is None or len(member.core.configuration[1].voters) < 2:
+        if member.leadership.leader is None or len(member.core.configuration[1].voters) < 2:
             return
         self.node.act(member.transfer_leadership)
         deadline = self._loop.time() + TRANSFER_TIMEOUT_S
@@ -206,7 +205,7 @@ class RunningMember:
 
     def database_of(self, caller: Caller) -> str | None:
         """Return the path of the caller's database, or None if this member does not know it."""
-        found = self.node.act(self.state.locate, caller)
+        found = self.node.act(self.node.member.callers.locate, caller)
         return None if found is None else found[0]
 
     def close(self) -> None:
@@ -301,18 +300,22 @@ class MemberDatabase:
     def accepts(self, caller: Caller) -> bool:
         results: list[bool] = []
         if (node := self.node) is not None:
-            node.act(lambda: results.append(node.member.accepts(caller)))
+            node.act(
+                lambda: results.append(
+                    node.member.callers.accepts(caller, node.member.leadership.now_us())
+                )
+            )
         return any(results)
 
     def tenant(self, caller: Caller) -> TenantPath:
         running = self.running
-        found = running and running.node.act(running.state.tenant_of, caller)
+        found = running and running.node.act(running.node.member.callers.tenant_of, caller)
         return (found or UNVERIFIED).path
 
     def read_here(self, query: Query, reply: Reply) -> Cancel | None:
         running = self.running
         assert running is not None, "a stream is opened by a query, which needs a running member"
-        cancel = running.node.act(running.state.read_here, query, reply)
+        cancel = running.node.act(running.node.member.reads.read_here, query, reply)
         return cancel and partial(running.node.act, cancel)
 
     def applied_ts(self) -> int:
@@ -334,7 +337,7 @@ class MemberDatabase:
         configuration = running.state.configuration if running is not None else None
         if running is None or configuration is None:
             return None
-        leader = running.node.member.leader
+        leader = running.node.member.leadership.leader_id
         members = tuple(
             ClientMember(
                 id=peer.id,
@@ -347,13 +350,15 @@ class MemberDatabase:
         )
         voters, member = len(configuration.voters), running.node.member
         cluster_id = member.identity.cluster_id.hex()
-        return ClientCluster(cluster_id, voters, len(members) - voters, members, member.now_us())
+        return ClientCluster(
+            cluster_id, voters, len(members) - voters, members, member.leadership.now_us()
+        )
 
     def is_root_admin_key(self, caller: Caller) -> bool:
         if (running := self.running) is None:
             return False
-        now_us = running.node.member.now_us()
-        return bool(running.node.act(running.state.is_root_admin_key, caller, now_us))
+        now_us = running.node.member.leadership.now_us()
+        return bool(running.node.act(running.node.member.callers.is_root_admin_key, caller, now_us))
 
     def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
         if self.collector is None:
@@ -368,7 +373,7 @@ class MemberDatabase:
             return False
         if scope == "read":
             return self.node.member.core.commit > 0
-        return bool(self.node.member.leader)
+        return bool(self.node.member.leadership.leader_id)
 
 
 def _create_engine(

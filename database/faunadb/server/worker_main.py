@@ -17,7 +17,6 @@ import resource
 import sys
 import threading
 import time
-from functools import partial
 from pathlib import Path
 
 from faunadb.cache import MEMO
@@ -28,15 +27,11 @@ from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
     RECURSION_LIMIT_DEEP,
     STACK_BYTES_DEEP,
-    STEPS_IN_WORKER,
-    Budget,
-    OverBudget,
 )
-from faunadb.model.codec import QueryResponse
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.feeds import DEADLINE_FRACTION
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.workers.jobs import evaluate_job
 from faunadb.node.workers.protocol import (
     LENGTH,
     READY,
@@ -51,13 +46,12 @@ from faunadb.server.process.memory import configure_collector, worker_limits
 from faunadb.server.process.system import SystemClock, SystemRandom, die_with_parent
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
-from faunadb.store.transaction import SchemaOf
 
 _CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
-RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
 _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_S_MAX = 0.01
+_OUT_OF_MEMORY = "The query exceeded the memory limit. Process less data per query."
 
 
 def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
@@ -70,14 +64,14 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     cursor_key = sys.stdin.buffer.read(KEY_BYTES)
-    language = QueryEngine(
+    engine = QueryEngine(
         cursor_key,
         incarnation,
         SystemRandom().bytes,
         InternalErrorLog(logger),
         programs_bytes_max=_CACHE_BYTES_MAX,
     )
-    worker = _Worker(data_dir, language)
+    worker = _Worker(data_dir, engine)
     configure_collector()
     thread = threading.Thread(target=worker.serve)
     thread.start()
@@ -99,8 +93,8 @@ def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
 
 
 class _Worker:
-    def __init__(self, data_dir: Path, language: QueryEngine) -> None:
-        self._data_dir, self._language = data_dir, language
+    def __init__(self, data_dir: Path, engine: QueryEngine) -> None:
+        self._data_dir, self._engine = data_dir, engine
         self._state = ""  # the state directory that `_schemas` was read from
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
@@ -124,15 +118,8 @@ class _Worker:
             job = decode_job(source.read(LENGTH.unpack(header)[0]))
             try:
                 done = self._evaluate(job)
-            except OverBudget as over:
-                done = _error_result(
-                    InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
-                )
             except MemoryError:
-                fault = InvalidRequest(
-                    "The query exceeded the memory limit. Process less data per query."
-                )
-                done = _error_result(fault, is_exhausted=True)
+                done = _error_result(InvalidRequest(_OUT_OF_MEMORY), is_exhausted=True)
             except FaunaError as error:
                 done = _error_result(error)
             sink.write(encode_frame(done))
@@ -142,42 +129,20 @@ class _Worker:
             self._schemas.shrink(_CACHE_BYTES_MAX)
 
     def _evaluate(self, job: Job) -> JobResult:
-        engine = self._open(job.state)
-        reader = self._reader = SlicedReader(engine, SystemClock())
-        schema_of = partial(self._schemas.at, reader, ts=job.ts)
+        kv, clock = self._open(job.state), SystemClock()
+        reader = self._reader = SlicedReader(kv, clock)
         ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         try:
-            if job.query.feed is not None:
-                return JobResult(self._feed(job, schema_of, reader, ids))
-            budget = Budget(STEPS_IN_WORKER, deep=True)
-            if job.term:
-                at = EvaluationParams(job.ts, budget, lambda: False, ids.generate)
-                result = self._language.evaluate_write_on_state(
-                    job.query, self._schemas, reader, at, job.term
-                )
-                return split_result(JobResult(*result))
-            root = self._language.view(reader, schema_of, job.ts, ids.generate)
-            response = self._language.execute(job.query, root, budget)[0]
-            if len(response.data) > RESULT_BYTES_MAX:
-                raise InvalidRequest(
-                    f"The result has {len(response.data) >> 20} MiB, and the limit is "
-                    f"{RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."
-                )
-            return JobResult(response)
+            outcome = evaluate_job(
+                job, reader, engine=self._engine, schemas=self._schemas, ids=ids, clock=clock
+            )
+            return (
+                _error_result(outcome) if isinstance(outcome, FaunaError) else split_result(outcome)
+            )
         finally:
             self._reader = None
             reader.close()
-            engine.close()
-
-    def _feed(
-        self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource
-    ) -> QueryResponse:
-        """Return one page of an event feed, stopping shortly before the query's timeout."""
-        clock = SystemClock()
-        end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION
-        budget = Budget(STEPS_IN_WORKER, deep=True)
-        at = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
-        return self._language.feed(job.query, schema_of, reader, at)
+            kv.close()
 
     def _open(self, state: str) -> LmdbEngine:
         """Open the state for one job. An idle worker must not keep a replaced file's space."""
@@ -191,5 +156,5 @@ class _Worker:
         return LmdbEngine(self._data_dir, state)
 
 
-def _error_result(fault: FaunaError, *, is_exhausted: bool = False) -> JobResult:
-    return JobResult(refusal=encode_refusal(fault), is_exhausted=is_exhausted)
+def _error_result(error: FaunaError, *, is_exhausted: bool = False) -> JobResult:
+    return JobResult(refusal=encode_refusal(error), is_exhausted=is_exhausted)

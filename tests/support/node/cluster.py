@@ -13,16 +13,15 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from faunadb.errors import DeadlineExceeded, FaunaError
-from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
+from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.node.leader.leader import Evaluated
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Outcome, Query
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
+from faunadb.node.workers.protocol import Job
 from faunadb.ports import Identity, LogRestart, Verdict, WriteCost
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
@@ -43,13 +42,11 @@ from faunadb.raft.state import CoreConfig
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.schema import SchemaCache
-from faunadb.store.writes.effects import Effects
 from support.store import MemoryKeyValue
 
 START_US = 1_800_000_000_000_000
 ELECTION_TICKS_MAX = 400
 PUMP_ITERATIONS_MAX = 10_000  # more iterations than this in one `pump` indicate a livelock
-OnResult = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
 
 class Clock:
@@ -102,61 +99,35 @@ class FakeLog:
         """Do nothing, because no files are open."""
 
 
-class ManualWorkers:
+class ManualWorkers(Workers):
     """A worker pool whose jobs wait until the test evaluates them against the current state."""
 
-    def __init__(self, kv: KeyValue, engine: QueryEngine) -> None:
-        self._kv, self._engine = kv, engine
-        self.jobs: deque[tuple[Query, int, int, OnResult]] = deque()
+    def __init__(self, kv: KeyValue, engine: QueryEngine, clock: Clock) -> None:
+        self._kv, self._engine, self._clock = kv, engine, clock
+        self.jobs: deque[tuple[Job, JobDone]] = deque()
         self._ids = IdSource(1000)
 
-    def write(
-        self,
-        query: Query,
-        ts: int,
-        term: int,
-        deadline_s: float,
-        done: Callable[[Evaluated | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
-
-        self.jobs.append((query, ts, term, on_result))
-
-    def read(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[QueryResponse | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
-
-        self.jobs.append((query, ts, 0, on_result))
+    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+        self.jobs.append((Job(query, ts, term, state="", worker=0, share=0), done))
 
     def cancel(self, query: Query) -> None:
-        for job in [job for job in self.jobs if job[0] is query]:
-            self.jobs.remove(job)
-            job[3](DeadlineExceeded(CANCELLED))
+        for job, done in [each for each in self.jobs if each[0].query is query]:
+            self.jobs.remove((job, done))
+            done(DeadlineExceeded(CANCELLED))
 
     def evaluate(self) -> Callable[[], None]:
         """Evaluate the oldest job and return a function that delivers its result to the member."""
-        query, ts, term, on_result = self.jobs.popleft()
+        job, done = self.jobs.popleft()
         with self._kv.read() as reader:
-            schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
-            params = EvaluationParams(ts, budget, lambda: False, self._ids.generate)
-            if term:
-                result = self._engine.evaluate_write_on_state(query, schemas, reader, params, term)
-            else:
-                schema_of = partial(schemas.at, reader, ts=ts)
-                view = self._engine.view(reader, schema_of, ts, params.generate_id)
-                if query.feed is None:
-                    response = self._engine.execute(query, view, budget)[0]
-                else:
-                    response = self._engine.feed(query, schema_of, reader, params)
-                result = response, view.effects((0, 0), term)
-        return lambda: on_result(result)
+            outcome = evaluate_job(
+                job,
+                reader,
+                engine=self._engine,
+                schemas=SchemaCache(),
+                ids=self._ids,
+                clock=self._clock,
+            )
+        return partial(done, outcome)
 
 
 class FakeSnapshots:
@@ -213,9 +184,9 @@ class Host:
         rng = SeededRandom(peer.id)
         process = rng.bytes(16)
         self.engine = QueryEngine(b"k" * 32, b"i" * 24, rng.bytes, cluster.on_internal_error)
-        self.workers = ManualWorkers(kv, self.engine)
+        self.workers = ManualWorkers(kv, self.engine, self.clock)
         self.snapshots = FakeSnapshots()
-        self.state = AppliedState(kv, self.engine, self.workers, self.clock, process)
+        self.state = AppliedState(kv, self.clock, process)
         nonce = peer.nonce
         restored = restore(
             HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True
@@ -224,13 +195,14 @@ class Host:
             identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16),
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,
+            engine=self.engine,
+            workers=self.workers,
             log=self.log,
             stored_log=FakeStoredLog(),
             peers=self,
             snapshots=self.snapshots,
             clock=self.clock,
             random=rng,
-            process=process,
         )
 
     # The `Peers` port
@@ -360,14 +332,14 @@ class Cluster:
             if leading:
                 leader = leading[-1]
                 if open_for_clients and not leader.state.is_open:
-                    leader.member.enable_writes()
+                    leader.member.leadership.enable_writes()
                 self.tick(10)
                 return leader
         raise AssertionError("no leader was elected")
 
     def leaders(self) -> list[Host]:
         """Return the hosts in the leader role by ascending term. An isolated one may be stale."""
-        leading = [host for host in self.hosts if host.member.leadership is not None]
+        leading = [host for host in self.hosts if host.member.leadership.leader is not None]
         return sorted(leading, key=lambda host: host.member.core.term)
 
     def others(self, host: Host) -> list[Host]:

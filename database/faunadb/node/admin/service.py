@@ -118,7 +118,7 @@ class MemberAdmin:
         if member is None:
             return self._waiting_report()
         committed = None
-        if member.leadership is not None and await self._confirm_leadership():
+        if member.leadership.leader is not None and await self._confirm_leadership():
             committed = self._configuration(member)
         core, state, identity = member.core, member.state, member.identity
         snapshot = self._server.newest_snapshot()
@@ -146,7 +146,9 @@ class MemberAdmin:
             ts_ceiling=state.ceiling_us,
             snapshot=PositionReport(snapshot.id.term, snapshot.id.index) if snapshot else None,
             disk=self._server.disk(),
-            writes=None if member.leadership is None else member.admission.level().label,
+            writes=None
+            if member.leadership.leader is None
+            else member.disk_admission.level().label,
             configuration=committed,
             members=self._progress(member) if committed is not None else None,
             refused_by=self._server.refused_by(),
@@ -194,7 +196,7 @@ class MemberAdmin:
                 f"the cluster has {len(committed.voters)} of {request.voters} required voters; "
                 "retry when the membership changes are complete",
             )
-        node.act(member.enable_writes)
+        node.act(member.leadership.enable_writes)
         await self._wait_until(lambda: member.state.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport:
@@ -233,7 +235,7 @@ class MemberAdmin:
         except TimeoutError:
             raise AdminError("outcome_unknown", _NOT_COMMITTED) from None
         report = self._configuration(member)
-        if response.error and member.leadership is None:
+        if response.error and member.leadership.leader is None:
             raise AdminError("outcome_unknown", response.error)
         if response.error:
             stale = response.at != expected_id
@@ -263,7 +265,7 @@ class MemberAdmin:
         is_confirmed = await self._confirm_leadership()
         node, member = self._require_leader()
         if is_confirmed:
-            node.act(member.confirm_clock)
+            node.act(member.coordinator.confirm_clock)
         report = _clock_report(member)
         if not is_confirmed or report is None:
             raise AdminError(
@@ -354,7 +356,7 @@ class MemberAdmin:
         if self.node is None:
             raise AdminError("waiting", _EMPTY_DIRECTORY)
         member = self.node.member
-        if member.leadership is None:
+        if member.leadership.leader is None:
             leader = _member_name(member.core.leader, member.core.configuration[1])
             if leader is None or leader.id == member.own_id:
                 raise AdminError("unavailable", "no leader is known; retry after the election")
@@ -367,7 +369,7 @@ class MemberAdmin:
 
     async def _confirm_leadership(self) -> bool:
         node, member = self._require_leader()
-        leadership = member.leadership
+        leadership = member.leadership.leader
         assert leadership is not None
         confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
@@ -447,7 +449,7 @@ class MemberAdmin:
 
 
 def _clock_report(member: Member) -> ClockReport | None:
-    time = member.cluster_time()
+    time = member.coordinator.cluster_time()
     if time is None:
         return None
     follows_in_ms = time.hold_remaining_us // 1000

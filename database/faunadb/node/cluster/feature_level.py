@@ -21,11 +21,6 @@ class FeatureLevels:
         self._reported: dict[int, int] = {}
         self._proposed = 0
 
-    def reset(self) -> None:
-        """Discard the reported levels when this member gains or loses leadership."""
-        self._reported.clear()
-        self._proposed = 0
-
     def record(self, member: int, level: int) -> None:
         """Record the highest level that `member` supports."""
         self._reported[member] = level

@@ -19,12 +19,11 @@ rule 29). Its timestamp is already issued, so everything that needs a later one 
 
 The safety rules are listed in `docs/internals/safety.md`.
 
-Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to Raft.
+Invariants: no asyncio and no I/O. `EffectRunner` proposes the collected payloads to Raft.
 """
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Protocol
 
 import msgspec
 
@@ -34,7 +33,6 @@ from faunadb.errors import (
     FaunaError,
     InvalidRequest,
     OutcomeUnknown,
-    QuotaExceeded,
     TooManyPending,
     Unauthorized,
 )
@@ -42,7 +40,6 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
     AuditedTransaction,
     Command,
-    LeaseWorker,
     QueryResponse,
     RaiseCeiling,
     RemoveVersions,
@@ -56,17 +53,20 @@ from faunadb.node.cluster.clock import (
     check_client_timestamp,
 )
 from faunadb.node.cluster.disk_admission import DiskAdmission
+from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX, PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.leader.read_index import ReadIndexBatcher
-from faunadb.node.requests import Query
-from faunadb.node.routing.router import Done, NotLeader, Write
-from faunadb.node.run_queue import Work
+from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write
+from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, Verdict, WriteCost
-from faunadb.raft.entries import Index, Term
+from faunadb.raft.core import Core
+from faunadb.raft.entries import Index
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
-from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, Writes
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
 
@@ -123,110 +123,6 @@ _RESPONSE_NOT_STORED = (
 )
 
 
-class Evaluated(msgspec.Struct, frozen=True):
-    """The result of evaluating a query, before it has a timestamp.
-
-    `response.txn_ts` is 0, and the response data holds placeholders for the transaction time.
-    """
-
-    response: QueryResponse
-    effects: Effects
-
-    @property
-    def writes(self) -> bool:
-        """Whether there are writes to commit. A query that ends in an error writes nothing."""
-        return self.response.http_status == 200 and not self.effects.read_only
-
-
-class KnownRequest(msgspec.Struct, frozen=True):
-    """A request ID that is already in the log. `response` is None if it was not stored."""
-
-    response: QueryResponse | None
-
-
-class Tip(Protocol):
-    """The applied state plus every later log entry (safety rule 2). Implemented in `tip.py`."""
-
-    def evaluate(self, query: Query, ts: int) -> Evaluated:
-        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
-        ...
-
-    def evaluate_in_worker(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[Evaluated | FaunaError], None],
-    ) -> None:
-        """Evaluate a long query in a worker process, against the applied state."""
-        ...
-
-    def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
-        """Return whether no entry appended since the evaluation conflicts with what it read."""
-        ...
-
-    def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
-        """Return the error for writes that would exceed a storage quota, or None if they fit."""
-        ...
-
-    def claim_quotas(self, index: Index, effects: Effects) -> None:
-        """Count the writes proposed at `index` against their quotas until they are stored."""
-        ...
-
-    def seal(self, evaluated: Evaluated, ts: int) -> Writes:
-        """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
-        ...
-
-    def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
-        """Yield the result of `seal` in parts, and add each part to the tip.
-
-        The tip must not be read again until the transaction has been appended.
-        """
-        ...
-
-    def expired(self, evaluated: Evaluated, ts: int) -> bool:
-        """Return whether data that the query read has expired by `ts` (safety rule 12)."""
-        ...
-
-    def append(self, index: Index, payload: Command) -> None:
-        """Add a proposed command to the tip."""
-        ...
-
-    def add(self, index: Index, transaction: Transaction) -> None:
-        """Add a transaction to the tip. It belongs to the last proposed entry or to a new one."""
-        ...
-
-    def end_view(self) -> None:
-        """Release the store reader. Called when entries are applied and when a batch ends."""
-        ...
-
-    def close(self) -> None:
-        """Discard everything derived from uncommitted entries, after leadership is lost."""
-        ...
-
-    def background_step(
-        self, ts: int, *, may_grow: bool, may_remove: bool
-    ) -> Evaluated | RemoveVersions | None:
-        """Return the next step of an index build or of history removal, or None if none is due.
-
-        Index builds need disk space and are skipped unless `may_grow` is set. History removal
-        depends on the time and is skipped unless `may_remove` is set.
-        """
-        ...
-
-    def find(self, query: Query) -> KnownRequest | None:
-        """Look up the query's request ID in the tip. Return None if the ID is new."""
-
-    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
-        """Return `response` with the transaction time set to `ts`."""
-        ...
-
-    @property
-    def is_open(self) -> bool:
-        """Whether client writes are enabled (safety rule 26)."""
-        ...
-
-
 class _WriteWaitingForSpace(msgspec.Struct):
     write: Write
     cost: WriteCost
@@ -236,41 +132,36 @@ class _WriteWaitingForSpace(msgspec.Struct):
 class Leader:
     """The state of a leader during one term.
 
-    `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
-    uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
-    `run` runs work now or in a later batch, and `defer` always queues it. `may_batch` returns
-    whether a log entry may hold several transactions.
+    `ceiling_us` is the highest timestamp or ceiling that the leader inherited. `may_batch` returns
+    whether a log entry may hold several transactions. Writes wait until `has_lease` is true.
     """
 
     def __init__(
         self,
         *,
-        term: Term,
-        log_last: Callable[[], Index],
-        backlog_bytes: Callable[[], int],
+        core: Core,
+        run_queue: RunQueue,
         counter: TimestampCounter,
         ceiling_us: int,
-        tip: Tip,
+        tip: LeaderTip,
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
         may_batch: Callable[[], bool],
-        run: Callable[[Work], None] = lambda work: work(),
-        defer: Callable[[Work], None] = lambda work: work(),
     ) -> None:
-        self._run, self._defer = run, defer
-        self.term = term
+        self._core, self._run_queue = core, run_queue
+        self.term = core.term
         self.read_index = ReadIndexBatcher()
+        self.feature_levels = FeatureLevels()
         self._counter, self._tip, self._clock = counter, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
-        self._backlog_bytes = backlog_bytes
-        self.proposals = Proposals(term, log_last, admission, may_batch, defer)
+        self.proposals = Proposals(core, run_queue, admission, may_batch)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.background_index = Index(0)  # the entry of the latest background step
         self._is_staging = False
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
-        self._has_lease = False
+        self.has_lease = False
         self._resigned = False
 
     # -------------------------------------------------------------- client requests
@@ -285,7 +176,7 @@ class Leader:
                 write.done(DeadlineExceeded("The deadline passed before the query began."))
             elif self.proposals.count + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
                 write.done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
-            elif not self._has_lease or self._is_staging:
+            elif not self.has_lease or self._is_staging:
                 self._held.append(partial(self.write, [write]))
             elif not self._handle_retry(write, now_us):
                 self._evaluate(write, now_us, write.query.attempts_max)
@@ -307,29 +198,23 @@ class Leader:
             return
         first = self._issue_read_timestamps(count) if count else self.time_us
         index = self.last
-        self.read_index.join(
-            lambda confirmed: self._finish_read_point(done, first, index, confirmed=confirmed)
-        )
+        self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 
-    # -------------------------------------------------------------- called by `Member`
+    # -------------------------------------------------------------- called by `Leadership`
 
     def propose(self, command: Command) -> None:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)
 
-    def lease(self, member: int, process: bytes) -> None:
-        """Propose to lease a worker number, which makes document IDs unique (safety rule 27)."""
-        self.propose(LeaseWorker(member, process))
-
     def lease_granted(self) -> None:
         """Record that the worker number is leased, and resume the writes that waited for it."""
-        self._has_lease = True
+        self.has_lease = True
         self._resume_held()
 
     def _resume_held(self) -> None:
         held, self._held = self._held, []
         for resume in held:
-            self._run(resume)
+            self._run_queue.run(resume)
 
     def disk_measured(self) -> None:
         """Evaluate the writes again that no longer have to wait for disk space."""
@@ -338,11 +223,11 @@ class Leader:
             if self._admission.check(each.cost, only_deletes=each.only_deletes) is Verdict.WAIT:
                 self._wait_for_space(each)
             else:
-                self._run(partial(self.write, [each.write]))
+                self._run_queue.run(partial(self.write, [each.write]))
 
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
-        if not self._has_lease or self._is_staging:
+        if not self.has_lease or self._is_staging:
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
         ts = self._counter.peek(self._cluster_clock.now_us())
@@ -368,10 +253,6 @@ class Leader:
         return self._admission.check(cost, only_deletes=False) is Verdict.FITS
 
     @property
-    def has_lease(self) -> bool:
-        return self._has_lease
-
-    @property
     def issued_us(self) -> int:
         """An upper bound on the timestamps that this leader and all earlier ones have issued."""
         return self._counter.last_us
@@ -391,9 +272,7 @@ class Leader:
         return self.proposals.last
 
     def end_view(self) -> None:
-        """Release the tip's store reader, so that the next evaluation sees newly applied
-        entries.
-        """
+        """Release the tip's store reader, so that the next evaluation sees new applied entries."""
         self._tip.end_view()
 
     def resign(self) -> None:
@@ -408,15 +287,6 @@ class Leader:
         held, self._held = self._held, []
         for resume in held:
             resume()
-
-    @staticmethod
-    def _finish_read_point(
-        done: Callable[[int, Index], object], first: int, index: Index, *, confirmed: bool
-    ) -> None:
-        if confirmed:
-            done(first, index)
-        else:
-            done(0, Index(0))
 
     # -------------------------------------------------------------- evaluation
 
@@ -510,14 +380,14 @@ class Leader:
             self._reply_when_confirmed(evaluated.response, done)
         elif not writes and not _needs_idempotency_record(query, evaluated):
             self._ensure_ceiling_above(ts)
-            self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
+            self._reply_when_confirmed(fill_txn_time(evaluated.response, ts), done)
         elif _is_too_large(evaluated.response):
             done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not self._tip.is_open:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif self._backlog_bytes() + self.proposals.payload_bytes > BACKLOG_BYTES_MAX:
+        elif self._core.uncommitted_bytes + self.proposals.payload_bytes > BACKLOG_BYTES_MAX:
             done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
         elif query.tenant.path and not self.proposals.shares.allows(*_share(query, evaluated)):
             done(TooManyPending(_BACKLOG_SHARE_FULL, retry_after_s=1))
@@ -569,14 +439,14 @@ class Leader:
                 done(NotLeader())
             elif (part := next(parts, None)) is not None:
                 writes.extend(part)
-                self._defer(step)
+                self._run_queue.defer(step)
             else:
                 self._is_staging = False
                 propose(tuple(writes))
                 self._resume_held()
 
         self._is_staging = True
-        self._defer(step)
+        self._run_queue.defer(step)
 
     def _wait_for_space(self, waiting: _WriteWaitingForSpace) -> None:
         if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= waiting.write.deadline_s:
@@ -588,7 +458,7 @@ class Leader:
         self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost, writes: Writes
     ) -> None:
         query, effects = write.query, evaluated.effects
-        response = self._tip.fill_txn_time(evaluated.response, ts)
+        response = fill_txn_time(evaluated.response, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
         stored_response, digest = (
             (None, b"") if query.request is None else response_to_store(response, effects)
@@ -616,9 +486,7 @@ class Leader:
         return first
 
     def _ensure_ceiling_above(self, ts: int) -> None:
-        """Propose a ceiling above `ts` if needed. It commits before `ts` is used (safety rule
-        9).
-        """
+        """Propose a ceiling above `ts` if needed, to commit before it is used (safety rule 9)."""
         if ts >= self._ceiling_us:
             self._ceiling_us = ts + CEILING_AHEAD_US
             self.propose(RaiseCeiling(self._ceiling_us))

@@ -24,11 +24,12 @@ from faunadb.model.codec import (
     payload_of,
 )
 from faunadb.node.cluster.disk_admission import DiskAdmission
-from faunadb.node.routing.router import Done, NotLeader, Write
-from faunadb.node.run_queue import Work
+from faunadb.node.requests import Done, NotLeader, Write
+from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import WriteCost
+from faunadb.raft.core import Core
 from faunadb.raft.entries import Index, Term
 
 PROPOSALS_PENDING_MAX = 8192
@@ -63,20 +64,18 @@ class _Entry(msgspec.Struct):
 class Proposals:
     """The uncommitted proposals of one term.
 
-    `log_last` returns the last index of the Raft log, and `may_batch` whether the cluster's feature
-    level allows several transactions in an entry. `defer` queues work for a later batch.
+    `may_batch` returns whether the cluster's feature level allows several transactions in an entry.
     """
 
     def __init__(
         self,
-        term: Term,
-        log_last: Callable[[], Index],
+        core: Core,
+        run_queue: RunQueue,
         admission: DiskAdmission,
         may_batch: Callable[[], bool],
-        defer: Callable[[Work], None],
     ) -> None:
-        self._term, self._log_last, self._admission = term, log_last, admission
-        self._may_batch, self._defer = may_batch, defer
+        self._core, self._term = core, core.term
+        self._run_queue, self._admission, self._may_batch = run_queue, admission, may_batch
         self._payloads: list[bytes] = []
         self.payload_bytes = 0  # of the closed entries of the current batch
         self._open: _Entry | None = None
@@ -90,7 +89,7 @@ class Proposals:
     @property
     def last(self) -> Index:
         """The last log index, including the entries of the current batch."""
-        return Index(self._log_last() + len(self._payloads) + (self._open is not None))
+        return Index(self._core.last.index + len(self._payloads) + (self._open is not None))
 
     def append(self, payload: Payload) -> Index:
         """Add an entry for which no client waits, and return its index."""
@@ -204,7 +203,7 @@ class Proposals:
             for done in proposal.waiting:
                 done(proposal.response)
         if len(committed) > STEP_RESPONSES_MAX:
-            self._defer(partial(self._respond, committed[STEP_RESPONSES_MAX:]))
+            self._run_queue.defer(partial(self._respond, committed[STEP_RESPONSES_MAX:]))
 
 
 def _is_small(cost: WriteCost) -> bool:

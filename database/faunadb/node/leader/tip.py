@@ -12,21 +12,21 @@ itself (the first entry of a term, configuration changes) appear as gaps and con
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Protocol
+
+import msgspec
 
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
-from faunadb.node.leader.leader import Evaluated, KnownRequest
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
-from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Query
-from faunadb.node.run_queue import Work
+from faunadb.node.requests import Evaluated, Query
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
-from faunadb.raft.entries import Index, Term
+from faunadb.raft.entries import Entry, Index, Term
 from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.keyspace.ports import KeyValue, Reader
@@ -52,53 +52,32 @@ EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
 
-class Workers(Protocol):
-    """Worker processes for long queries. Implemented in `node/workers/pool.py`."""
+class KnownRequest(msgspec.Struct, frozen=True):
+    """A request ID that is already in the log. `response` is None if it was not stored."""
 
-    def write(
-        self, query: Query, ts: int, term: int, deadline_s: float, done: EvaluationDone
-    ) -> None:
-        """Evaluate a write against the applied state. The effects record which state was used."""
-        ...
-
-    def read(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[QueryResponse | FaunaError], None],
-    ) -> None:
-        """Evaluate a read-only query at `ts`."""
-        ...
-
-    def cancel(self, query: Query) -> None:
-        """Fail the job of this very `query` object, if there is one, and free its worker."""
-        ...
+    response: QueryResponse | None
 
 
 class LeaderTip:
-    """The implementation of `leader.Tip` for one term.
+    """The tip during one term. `tail` holds the log entries that `state` has not applied yet.
 
-    `when_stored` runs work once the applied entries are in the store. `generate_id` returns a new
-    document ID for a time in microseconds.
+    `generate_id` returns a new document ID for a time in microseconds.
     """
 
     def __init__(
         self,
         *,
         term: Term,
-        kv: KeyValue,
-        overlay: Overlay,
+        state: AppliedState,
+        tail: tuple[Entry, ...],
         engine: QueryEngine,
         workers: Workers,
         clock: Clock,
-        when_stored: Callable[[Work], None],
         generate_id: Callable[[int], int],
     ) -> None:
-        self._term, self._kv, self._overlay = term, kv, overlay
+        self._term, self._state, self._overlay = term, state, state.overlay(tail)
         self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
-        self._when_stored = when_stored  # workers see only what is in the store
         self._schemas = SchemaCache()
         self._removals = RemovalPlanner(
             lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
@@ -111,6 +90,7 @@ class LeaderTip:
         self._claimed_bytes = Counter[int]()
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
+        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
         if is_large(query):
             raise OverBudget
         reader = self._metered(self._view().tip)
@@ -123,6 +103,11 @@ class LeaderTip:
     def background_step(
         self, ts: int, *, may_grow: bool, may_remove: bool
     ) -> Evaluated | RemoveVersions | None:
+        """Return the next step of an index build or of history removal, or None if none is due.
+
+        Index builds need disk space and are skipped unless `may_grow` is set. History removal
+        depends on the time and is skipped unless `may_remove` is set.
+        """
         try:
             built = self._build_index(ts) if may_grow else None
             if built is not None or not may_remove:
@@ -169,14 +154,20 @@ class LeaderTip:
     def evaluate_in_worker(
         self, query: Query, ts: int, deadline_s: float, done: EvaluationDone
     ) -> None:
+        """Evaluate a long query in a worker process, against the applied state."""
+
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if isinstance(outcome, Evaluated):
                 self._overlay.add_dead_ranges(outcome.effects)
             done(outcome)
 
-        self._when_stored(lambda: self._workers.write(query, ts, self._term, deadline_s, on_result))
+        # Workers see only what is in the store.
+        self._state.when_stored(
+            partial(self._workers.write, query, ts, self._term, deadline_s, on_result)
+        )
 
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
+        """Return whether no entry appended since the evaluation conflicts with what it read."""
         effects = evaluated.effects
         base = effects.base[1]
         window = self._overlay.window
@@ -187,10 +178,12 @@ class LeaderTip:
         )
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
+        """Return whether data that the query read has expired by `ts` (safety rule 12)."""
         valid_before = evaluated.effects.valid_before
         return valid_before is not None and ts >= valid_before
 
     def check_quotas(self, effects: Effects) -> QuotaExceeded | None:
+        """Return the error for writes that would exceed a storage quota, or None if they fit."""
         view = self._view()
         while self._claims and self._claims[0][0] <= view.applied_index:
             _, database, size_bytes = self._claims.popleft()
@@ -207,25 +200,33 @@ class LeaderTip:
         )
 
     def claim_quotas(self, index: Index, effects: Effects) -> None:
+        """Count the writes proposed at `index` against their quotas until they are stored."""
         size_bytes = effects.stored_bytes
         for database, _ in effects.quotas:
             self._claims.append((index, database, size_bytes))
             self._claimed_bytes[database] += size_bytes
 
     def seal(self, evaluated: Evaluated, ts: int) -> Writes:
+        """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
         return seal(evaluated.effects, ts)
 
     def stage(self, evaluated: Evaluated, ts: int) -> Iterator[Writes]:
+        """Yield the result of `seal` in parts, and add each part to the tip.
+
+        The tip must not be read again until the transaction has been appended.
+        """
         for part in seal_in_parts(evaluated.effects, ts):
             self._overlay.stage(part)
             yield part
 
     def append(self, index: Index, payload: Command | None) -> None:
+        """Add a proposed command to the tip."""
         while self._overlay.last[1] + 1 < index:
             self._overlay.append((self._term, self._overlay.last[1] + 1), None)
         self._overlay.append((self._term, index), payload)
 
     def add(self, index: Index, transaction: Transaction) -> None:
+        """Add a transaction to the tip. It belongs to the last proposed entry or to a new one."""
         if index != self._overlay.last[1]:
             self.append(index, None)
         self._overlay.extend(transaction)
@@ -233,23 +234,24 @@ class LeaderTip:
             self._schemas.forget_latest()
 
     def find(self, query: Query) -> KnownRequest | None:
+        """Look up the query's request ID in the tip. Return None if the ID is new."""
         assert query.request is not None
         known = self._overlay.find_request(self._view().requests, query.request)
         return None if known is None else KnownRequest(known.response)
 
-    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
-        return fill_txn_time(response, ts)
-
     @property
     def is_open(self) -> bool:
+        """Whether client writes are enabled (safety rule 26)."""
         return self._overlay.open_for_clients
 
     def end_view(self) -> None:
+        """Release the store reader. Called when entries are applied and when a batch ends."""
         if self._open_view is not None:
             self._open_view.close()
             self._open_view = None
 
     def close(self) -> None:
+        """Discard everything derived from uncommitted entries, after leadership is lost."""
         self.end_view()
         self._engine.forget_uncommitted()
 
@@ -270,7 +272,7 @@ class LeaderTip:
 
     def _view(self) -> "_TipView":
         if self._open_view is None:
-            self._open_view = _TipView(self._kv, self._overlay)
+            self._open_view = _TipView(self._state.kv, self._overlay)
             self._overlay.prune(self._open_view.applied_index)
         return self._open_view
 

@@ -47,13 +47,12 @@ from faunadb.node.query.program_cache import (
     PreparedQuery,
     ProgramCache,
     Verdict,
+    is_large,
 )
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
-from faunadb.node.requests import Query
+from faunadb.node.requests import Access, NotReadOnly, Query, access_of
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.replicated.metadata import read_metadata
-from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView, SchemaOf
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.dead_ranges import DeadRanges
@@ -136,26 +135,6 @@ class QueryEngine:
             complete_through_us=complete_through_us,
             buffer=Buffer(reader, ROOT, ts, None, known_dead),
         )
-
-    def evaluate_write_on_state(
-        self,
-        query: Query,
-        schemas: SchemaCache,
-        reader: Reader,
-        params: EvaluationParams,
-        term: int,
-    ) -> tuple[QueryResponse, Effects]:
-        """Evaluate a write in a worker, against a stored state that may be behind the tip.
-
-        The timestamp in `params` was issued when the job was queued. It is advanced if necessary,
-        so that the write sees everything applied since then. Raises the same exceptions as
-        `execute`.
-        """
-        record = read_metadata(reader)
-        ts = record.write_snapshot_ts(params.ts)
-        schema_of = partial(schemas.at, reader, ts=ts)
-        root = self.view(reader, schema_of, ts, params.generate_id, record.last_ts)
-        return self.execute_with_effects(query, root, params.budget, record.applied, term)
 
     def feed(
         self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
@@ -277,6 +256,13 @@ class QueryEngine:
             response = msgspec.structs.replace(response, password_checks=checks)
         return response, view
 
+    def read(self, query: Query, view: QueryView, budget: Budget) -> QueryResponse:
+        """Like `execute`, for a query that was routed as a read and runs on the event loop.
+
+        Raises `NotReadOnly` if the query may write, and lets `INTERNAL_ERRORS` propagate.
+        """
+        return self._execute(query, view, budget, is_read=True)[0]
+
     def execute_with_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int
     ) -> tuple[QueryResponse, Effects]:
@@ -308,16 +294,20 @@ class QueryEngine:
         return may_ever_write(context, view.schema)
 
     def _execute(
-        self, query: Query, view: QueryView, budget: Budget
+        self, query: Query, view: QueryView, budget: Budget, *, is_read: bool = False
     ) -> tuple[QueryResponse, QueryView]:
         entered = self.enter(query, view, budget)
         if isinstance(entered, QueryResponse):
             return entered, view
         view, context = entered
+        if is_read and (is_large(query) or access_of(query) is Access.WRITE):
+            raise NotReadOnly
         if query.export is not None:
+            if is_read:
+                raise OverBudget  # a page takes too long for the event loop
             return export_response(query, view, context, budget), view
         if query.schema is not None:
-            return self.schema(query.schema, view, budget, context), view
+            return self._schema(query.schema, view, budget, context), view
         if query.is_import:
             compiler = compiler_of(view.schema)
             status, data = handle_import(query.body, view, context, compiler, budget.steps_max)
@@ -325,9 +315,11 @@ class QueryEngine:
         prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)
         if isinstance(prepared, QueryResponse):
             return prepared, view
-        return self.evaluate(query, prepared, view, budget, context), view
+        if is_read and not prepared.program.read_only:
+            raise NotReadOnly
+        return self._evaluate(query, prepared, view, budget, context), view
 
-    def schema(
+    def _schema(
         self, request: SchemaRequest, view: View, budget: Budget, context: Context
     ) -> QueryResponse:
         """Handle a schema API request. The response's `stats` report whether the schema changed.
@@ -348,7 +340,7 @@ class QueryEngine:
         changed = _json({"changed": response.changed})
         return QueryResponse(response.status, _json(response.body), "", 0, version, changed)
 
-    def evaluate(
+    def _evaluate(
         self,
         query: Query,
         prepared: PreparedQuery,

@@ -27,14 +27,8 @@ class ReplyQueue:
         self._queue: deque[tuple[MemberId, NodeMessage, float]] = deque()
         self._queued_bytes = 0  # recounted on every tick
 
-    @property
-    def queued_count(self) -> int:
-        return len(self._queue)
-
     def reply(self, to: MemberId, message: NodeMessage) -> None:
-        """Send `message`, or queue it for up to `RETRY_FOR_S`. It is dropped if the queue is
-        full.
-        """
+        """Send `message`, or queue it for up to `RETRY_FOR_S`. A full queue drops it."""
         if self._send(to, message) or len(self._queue) >= QUEUED_MAX:
             return
         size_bytes = _size_bytes(message)

@@ -32,21 +32,23 @@ from faunadb.node.requests import (
     CANCELLED,
     HOLD_WITHOUT_LEADER_S,
     Cancel,
+    NotLeader,
     NotReadOnly,
     Outcome,
     Query,
+    Read,
     Reply,
+    Write,
 )
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.routing.messages import (
-    Batchable,
     CancelForward,
     Forward,
     Forwarded,
-    NodeMessage,
     ReadPoint,
     ReadPointRequest,
 )
+from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.staleness import StaleReads
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.tenant import TenantPath
@@ -62,81 +64,36 @@ CALL_ID_BYTES = 7
 OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 or 503 response
 
 
-class NotLeader(Exception):
-    """This member is not the leader, or no longer is. Resend the query with its request ID."""
-
-
-Done = Callable[[Outcome | NotLeader], None]
-ReadDone = Callable[[Outcome | NotReadOnly], None]
 PointDone = Callable[[ReadPoint], None]
 
 
-class Write(msgspec.Struct):
-    """A query for the leader to evaluate. `done` is called exactly once."""
-
-    query: Query
-    deadline_s: float
-    done: Done
-
-
-class Read(msgspec.Struct):
-    """A read-only query to evaluate at `ts` microseconds. `done` is called at most once."""
-
-    query: Query
-    ts: int
-    deadline_s: float
-    done: ReadDone
-
-
-def tenant_path(call: "Write | Read | _Pending") -> TenantPath:
-    return call.query.tenant.path
-
-
-class LocalMember(Protocol):
-    """The operations that the router needs from its own member. Implemented by `Member`."""
-
-    @property
-    def leader(self) -> MemberId:
-        """The leader as far as this member knows, or `NO_MEMBER`."""
-        ...
+class LeaderRole(Protocol):
+    """The part of `leader.leadership.Leadership` that the router uses."""
 
     @property
     def own_id(self) -> MemberId: ...
 
     @property
-    def stored(self) -> tuple[int, int]:
-        """The last log index in this member's store, and the last transaction's timestamp."""
-        ...
+    def leader_id(self) -> MemberId: ...
 
-    def is_read_only(self, query: Query) -> bool:
-        """Return whether the query is known not to write. Raises `InvalidRequest`."""
-        ...
+    def write(self, writes: Sequence[Write]) -> None: ...
 
-    def write(self, writes: Sequence[Write]) -> None:
-        """Evaluate writes as the leader. On any other member they end with `NotLeader`."""
-        ...
+    def read_point(self, request: ReadPointRequest, done: PointDone) -> None: ...
 
-    def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
-        """Issue read timestamps as the leader. On any other member the point's `ts` is 0."""
-        ...
+    def now_us(self) -> int: ...
 
-    def read_at(self, index: int, reads: Sequence[Read]) -> None:
-        """Evaluate read-only queries once this member has applied the log entry `index`."""
-        ...
 
-    def cancel(self, query: Query) -> None:
-        """Fail `query`, which was passed to `write` or `read_at`, if it needs or has a worker."""
-        ...
+class ReadEvaluator(Protocol):
+    """The part of `state.reads.LocalReads` that the router uses."""
 
-    def now_us(self) -> int:
-        """Return the cluster time, or 0 while this member does not know it."""
-        ...
+    @property
+    def stored(self) -> tuple[int, int]: ...
 
-    def send(self, to: MemberId, message: NodeMessage) -> bool: ...
+    def is_read_only(self, query: Query) -> bool: ...
 
-    def send_all(self, to: MemberId, messages: Batchable) -> int:
-        """Send messages in order until one is refused, and return how many were accepted."""
-        ...
+    def read_at(self, index: int, reads: Sequence[Read]) -> None: ...
+
+    def cancel(self, query: Query) -> None: ...
 
 
 class _Pending(msgspec.Struct):
@@ -152,6 +109,9 @@ class _Pending(msgspec.Struct):
     proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
     send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
     is_cancelled: bool = False  # the client has disconnected
+
+    def tenant_path(self) -> TenantPath:
+        return self.query.tenant.path
 
     def cancel(self) -> None:
         self.is_cancelled = True
@@ -177,10 +137,17 @@ class Router:
     """
 
     def __init__(
-        self, local: LocalMember, clock: Clock, random: Random, run_queue: RunQueue
+        self,
+        *,
+        leadership: LeaderRole,
+        reads: ReadEvaluator,
+        messenger: Messenger,
+        clock: Clock,
+        random: Random,
+        run_queue: RunQueue,
     ) -> None:
-        self._run_queue = run_queue
-        self._local, self._clock, self._random = local, clock, random
+        self._leadership, self._local_reads, self._messenger = leadership, reads, messenger
+        self._clock, self._random, self._run_queue = clock, random, run_queue
         self._pending: dict[int, _Pending] = {}
         # Start at a random call ID, because a leader may still respond to calls from this member's
         # previous process.
@@ -245,12 +212,12 @@ class Router:
             self._send_writes([self._pending[call] for call in writes if call in self._pending])
 
     def _classify(self, arrived: Sequence[_Pending]) -> None:
-        for pending in self._run_queue.in_slice(arrived, tenant_path, self._classify):
+        for pending in self._run_queue.in_slice(arrived, _Pending.tenant_path, self._classify):
             if pending.is_cancelled:
                 self._finish(pending.call, DeadlineExceeded(CANCELLED))
             elif pending.call in self._pending:
                 try:
-                    pending.read_only = self._local.is_read_only(pending.query)
+                    pending.read_only = self._local_reads.is_read_only(pending.query)
                 except FaunaError as error:
                     self._finish(pending.call, error)
                 else:
@@ -259,7 +226,7 @@ class Router:
     def _serve_stale(self, reads: list[int]) -> list[int]:
         """Evaluate the reads whose staleness bound can be proven, and return the others."""
         pending = [self._pending[call] for call in reads if call in self._pending]
-        (index, last_ts), now_s = self._local.stored, self._clock.monotonic_s()
+        (index, last_ts), now_s = self._local_reads.stored, self._clock.monotonic_s()
         proven, others = [], []
         for each in pending:
             ts = self.stale_reads.timestamp(each.query, now_s, index, last_ts)
@@ -268,7 +235,7 @@ class Router:
             else:
                 proven.append(self._read(each.call, ts))
         if proven:
-            self._local.read_at(index, proven)
+            self._local_reads.read_at(index, proven)
         return others
 
     def _request_read_points(self, reads: list[int]) -> None:
@@ -279,16 +246,15 @@ class Router:
             self._request_timestamps(reads, count, highest)
 
     def _request_timestamps(self, reads: list[int], count: int, highest: int) -> None:
-        leader, now_s = self._local.leader, self._clock.monotonic_s()
+        leader, now_s = self._leadership.leader_id, self._clock.monotonic_s()
         call = self._next_call()
         self._read_batches[call] = _ReadBatch(leader, reads, now_s, count > 0)
         if count:
             self.stale_reads.requested(now_s)
-        if leader == self._local.own_id:
-            self._local.read_point(count, highest, lambda p: self._on_read_point(call, p))
-            return
         request = ReadPointRequest(call, count, highest)
-        if not leader or not self._local.send(leader, request):
+        if leader == self._leadership.own_id:
+            self._leadership.read_point(request, self.on_read_point)
+        elif not leader or not self._messenger.send(leader, request):
             del self._read_batches[call]
             self._unsent.extend(reads)
 
@@ -303,14 +269,37 @@ class Router:
 
     def on_read_point(self, point: ReadPoint) -> None:
         """Handle the leader's response to a read point request."""
-        self._on_read_point(point.call, point)
+        batch = self._read_batches.pop(point.call, None)
+        reads = [read for read in batch.reads if read in self._pending] if batch else []
+        if point.error and len(reads) > 1:
+            # One read has an invalid `last_txn_ts`. Bisect the batch so that only that read fails.
+            middle = len(reads) // 2
+            self._request_read_points(reads[:middle])
+            self._request_read_points(reads[middle:])
+        elif point.error:
+            for read in reads:
+                self._finish(read, _parse_refusal(point.error))
+        elif not point.ts:
+            for read in reads:
+                self._retry(read)
+        else:
+            if batch and batch.issues_timestamps:
+                stored, _ = self._local_reads.stored
+                self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, stored)
+            ts, evaluations = point.ts, []
+            for read in reads:
+                is_probe = self._pending[read].query.is_probe
+                evaluations.append(self._read(read, point.ts if is_probe else ts))
+                ts += not is_probe
+            if evaluations:
+                self._local_reads.read_at(point.index, evaluations)
 
     def leader_changed(self) -> None:
         """Resend the queries that waited for a leader or that went to a previous leader.
 
         Request IDs make it safe to resend writes.
         """
-        leader = self._local.leader
+        leader = self._leadership.leader_id
         self._requeue(lambda target: target != leader)
         if leader:
             self._resend()
@@ -344,11 +333,11 @@ class Router:
                 )
             elif pending.is_cancelled:
                 # This is repeated, because the query may not have reached a worker's queue yet.
-                if pending.sent_to in (NO_MEMBER, self._local.own_id):
-                    self._local.cancel(pending.query)
+                if pending.sent_to in (NO_MEMBER, self._leadership.own_id):
+                    self._local_reads.cancel(pending.query)
                 else:
-                    self._local.send(pending.sent_to, CancelForward(call))
-        if self._unsent and self._local.leader:
+                    self._messenger.send(pending.sent_to, CancelForward(call))
+        if self._unsent and self._leadership.leader_id:
             self._resend()
 
     def close(self) -> None:
@@ -367,18 +356,20 @@ class Router:
             self._reads.append(call)
 
     def _send_writes(self, writes: list[_Pending]) -> None:
-        leader = self._local.leader
+        leader = self._leadership.leader_id
         if not leader:
             self._unsent += [pending.call for pending in writes]
             return
         writes = self._with_request_ids(writes)
-        if leader != self._local.own_id:
+        if leader != self._leadership.own_id:
             self._forward(writes, leader)
             return
         for pending in writes:
             pending.mark_sent(leader)
         done = self._on_local_outcome
-        self._local.write([Write(p.query, p.deadline_s, partial(done, p.call)) for p in writes])
+        self._leadership.write(
+            [Write(p.query, p.deadline_s, partial(done, p.call)) for p in writes]
+        )
 
     def _with_request_ids(self, writes: list[_Pending]) -> list[_Pending]:
         """Give an ID to each write that has none, so that resending it is safe.
@@ -387,7 +378,7 @@ class Router:
         clock is not used for the IDs because it may be wrong.
         """
         without = [pending for pending in writes if pending.query.request is None]
-        now_us = self._local.now_us() if without else 0
+        now_us = self._leadership.now_us() if without else 0
         if not now_us:
             self._unsent += [pending.call for pending in without]
             return [pending for pending in writes if pending.query.request is not None]
@@ -406,7 +397,7 @@ class Router:
                 forwards.append(Forward(pending.call, query))
             else:
                 late.append(pending)
-        sent_count = self._local.send_all(leader, forwards)
+        sent_count = self._messenger.send_all(leader, forwards)
         for forward in forwards[:sent_count]:
             self._pending[forward.call].mark_sent(leader)
         self._unsent += [forward.call for forward in forwards[sent_count:]]
@@ -419,32 +410,6 @@ class Router:
             self._retry(call)
         else:
             self._finish(call, outcome)
-
-    def _on_read_point(self, call: int, point: ReadPoint) -> None:
-        batch = self._read_batches.pop(call, None)
-        reads = [read for read in batch.reads if read in self._pending] if batch else []
-        if point.error and len(reads) > 1:
-            # One read has an invalid `last_txn_ts`. Bisect the batch so that only that read fails.
-            middle = len(reads) // 2
-            self._request_read_points(reads[:middle])
-            self._request_read_points(reads[middle:])
-        elif point.error:
-            for read in reads:
-                self._finish(read, _parse_refusal(point.error))
-        elif not point.ts:
-            for read in reads:
-                self._retry(read)
-        else:
-            if batch and batch.issues_timestamps:
-                stored, _ = self._local.stored
-                self.stale_reads.confirmed(batch.requested_s, point.ts, point.index, stored)
-            ts, evaluations = point.ts, []
-            for read in reads:
-                is_probe = self._pending[read].query.is_probe
-                evaluations.append(self._read(read, point.ts if is_probe else ts))
-                ts += not is_probe
-            if evaluations:
-                self._local.read_at(point.index, evaluations)
 
     def _read(self, call: int, ts: int) -> Read:
         pending = self._pending[call]

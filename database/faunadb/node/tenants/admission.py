@@ -13,7 +13,7 @@ _OVER_SHARE = (
 )
 
 
-class Admission:
+class TenantAdmission:
     """Decides whether a request may start. The totals count the requests that it refused."""
 
     def __init__(self) -> None:

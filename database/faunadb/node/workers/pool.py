@@ -36,11 +36,9 @@ from typing import TypeVar
 import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
-from faunadb.model.codec import QueryResponse
-from faunadb.node.leader.leader import Evaluated
-from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
+from faunadb.node.workers.jobs import JobDone, Workers
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     LENGTH,
@@ -75,14 +73,14 @@ class _Task(Scheduled, eq=False):
     ts: int
     term: int
     deadline_s: float
-    done: Callable[[JobResult | FaunaError], None]
+    done: JobDone
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
     grace_s: float = 0.0  # the least time for which that worker runs it
 
 
-class WorkerPool:
-    """The asyncio implementation of `tip.Workers`. The owner must run `run` as a task."""
+class WorkerPool(Workers):
+    """Worker processes under asyncio. The owner must run `run` as a task."""
 
     def __init__(
         self,
@@ -114,39 +112,17 @@ class WorkerPool:
         self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
         self._starter = ThreadPoolExecutor(1, "worker-starter")
 
-    def write(
-        self,
-        query: Query,
-        ts: int,
-        term: int,
-        deadline_s: float,
-        done: Callable[[Evaluated | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: JobResult | FaunaError) -> None:
-            if isinstance(outcome, FaunaError):
-                done(outcome)
-            else:
-                assert outcome.response is not None
-                assert outcome.effects is not None
-                done(Evaluated(outcome.response, outcome.effects))
-
-        self._enqueue(query, ts, term, deadline_s, on_result)
-
-    def read(
-        self,
-        query: Query,
-        ts: int,
-        deadline_s: float,
-        done: Callable[[QueryResponse | FaunaError], None],
-    ) -> None:
-        def on_result(outcome: JobResult | FaunaError) -> None:
-            if isinstance(outcome, FaunaError):
-                done(outcome)
-            else:
-                assert outcome.response is not None
-                done(fill_txn_time(outcome.response, ts))
-
-        self._enqueue(query, ts, 0, deadline_s, on_result)
+    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+        if not self._scheduler.has_room(query.tenant.path):
+            done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
+            return
+        now_s = self._clock.monotonic_s()
+        task = _Task(query, ts, term, deadline_s, done, tenant=query.tenant.path, since_s=now_s)
+        remaining_s = deadline_s - now_s
+        task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
+        if remaining_s > 0:
+            self._scheduler.add(task)
+            self._changed.set()
 
     def cancel(self, query: Query) -> None:
         task = next((task for task in self._scheduler.jobs() if task.query is query), None)
@@ -171,25 +147,6 @@ class WorkerPool:
                     group.create_task(self._run_slot(share))
         finally:
             self._starter.shutdown()
-
-    def _enqueue(
-        self,
-        query: Query,
-        ts: int,
-        term: int,
-        deadline_s: float,
-        done: Callable[[JobResult | FaunaError], None],
-    ) -> None:
-        if not self._scheduler.has_room(query.tenant.path):
-            done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
-            return
-        now_s = self._clock.monotonic_s()
-        task = _Task(query, ts, term, deadline_s, done, tenant=query.tenant.path, since_s=now_s)
-        remaining_s = deadline_s - now_s
-        task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
-        if remaining_s > 0:
-            self._scheduler.add(task)
-            self._changed.set()
 
     def _expire(self, task: _Task) -> None:
         self._scheduler.discard(task)

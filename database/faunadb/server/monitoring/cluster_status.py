@@ -130,7 +130,7 @@ class StatusCollector:
             applied_index=member.state.applied,
             disk_used_bytes=used_bytes,
             disk_total_bytes=total_bytes,
-            writes=member.admission.local_level().label,
+            writes=member.disk_admission.local_level().label,
             queries_total=sum(durations.counts),
             queries_failed_total=self._queries.failed_total,
             latency_counts=tuple(durations.counts),

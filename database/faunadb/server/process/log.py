@@ -95,14 +95,14 @@ async def log_raft_changes(member: "Member", logger: Logger) -> None:
     previous: tuple[object, ...] = ()
     diverged: set[int] = set()
     while True:
-        for other in sorted(member.diverged - diverged):
+        for other in sorted(member.coordinator.diverged - diverged):
             logger.event(
                 "state_hash_mismatch",
                 level="error",
                 peer=other,
                 message="the peer has a different state hash at the same log index",
             )
-        diverged |= member.diverged
+        diverged |= member.coordinator.diverged
         core = member.core
         configuration_id, configuration = core.committed_configuration
         current = (core.role, core.term, core.leader, configuration_id)
@@ -125,7 +125,7 @@ async def log_disk_changes(member: "Member", compactor: "Compactor", logger: Log
     writes, completed, error = "all", 0, ""
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
-        before, writes = writes, member.admission.local_level().label
+        before, writes = writes, member.disk_admission.local_level().label
         if writes == "all" != before:
             logger.event("disk_space_recovered", writes=writes)
         elif writes != before:

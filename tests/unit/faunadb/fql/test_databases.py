@@ -92,7 +92,9 @@ def test_query_is_compiled_per_database() -> None:
     child_request = msgspec.structs.replace(
         request, caller=AUTHENTICATOR.caller("Bearer secret:a:admin")
     )
-    assert [True, False] == [host.member.is_read_only(each) for each in (request, child_request)]
+    assert [True, False] == [
+        host.member.reads.is_read_only(each) for each in (request, child_request)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -212,7 +214,7 @@ def test_event_source_is_limited_to_its_database() -> None:
     def events(secret: str) -> Any:
         responses: list[Any] = []
         caller = AUTHENTICATOR.caller(f"Bearer {secret}")
-        host.state.read_here(
+        host.member.reads.read_here(
             Query(b"", caller=caller, feed=FeedRequest(token, 16)), responses.append
         )
         (response,) = responses

@@ -157,10 +157,10 @@ def test_group_that_spans_entries_and_pages_is_found() -> None:
 
 
 def test_command_follows_the_transactions_before_it(one: Host) -> None:
-    assert one.member.leadership is not None
+    assert one.member.leadership.leader is not None
     before = one.state.applied
     one.submit_all(creates(2))
-    one.member.leadership.propose(HashPoint())
+    one.member.leadership.leader.propose(HashPoint())
     one.submit_all(creates(3))
     one.cluster.pump()
 

@@ -16,12 +16,12 @@ from faunadb.fql import compile as compile_module
 from faunadb.fql.runtime.budget import FORECAST_ELEMENTS
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.model.codec import QueryResponse, Transaction
-from faunadb.node import member as member_module
+from faunadb.node.leader import leadership
 from faunadb.node.member import TICK_S
 from faunadb.node.query import metered_reader
 from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
-from faunadb.node.requests import Outcome
-from faunadb.node.routing.router import Write
+from faunadb.node.requests import Outcome, Write
+from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.applied import BACKLOG_ENTRIES_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
@@ -443,7 +443,7 @@ def test_queries_wait_while_large_transaction_is_staged(
     if deliver is not None:
         deliver()
     elif "update" in text:  # as if forwarded, because routing would outlast the staging
-        leader.member.write([Write(query(text), math.inf, later.append)])
+        leader.member.leadership.write([Write(query(text), math.inf, later.append)])
     else:
         later = leader.submit(query(text))
 
@@ -457,7 +457,7 @@ def test_read_point_includes_staged_transaction(monkeypatch: pytest.MonkeyPatch)
     leader, points = start(), list[Any]()
     large = begin_staging(leader, for_each_id("Job.create({id: i})", 1100), monkeypatch)
 
-    leader.member.read_point(1, 0, points.append)
+    leader.member.leadership.read_point(ReadPointRequest(0, 1, 0), points.append)
     finish(leader, large)
 
     assert [leader.member.core.last.index] == [point.index for point in points]
@@ -481,7 +481,7 @@ def test_staged_transaction_is_resent_after_leadership_is_lost(
     large = begin_staging(leader, for_each_id("Job.create({n: i})", 1100), monkeypatch)
     read = leader.submit(query("1"))
 
-    leader.member.proposals_refused()
+    leader.member.leadership.resign()
     leader.cluster.tick(SECONDS)
 
     assert (1, None) == (finish(leader, read), finish(leader, large))
@@ -492,7 +492,7 @@ def test_new_leader_does_not_load_large_inherited_entries(monkeypatch: pytest.Mo
     """It serves queries once Raft has committed those entries and they are in the store."""
     old = start(3)
     cluster = old.cluster
-    monkeypatch.setattr(member_module, "TAIL_BYTES_MAX", 1000)
+    monkeypatch.setattr(leadership, "TAIL_BYTES_MAX", 1000)
     for host in cluster.hosts:
         host.log.stalled = True
     old.submit(query("Set.sequence(0, 50).forEach(n => Job.create({n: n}))"))

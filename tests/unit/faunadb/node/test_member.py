@@ -9,8 +9,7 @@ from faunadb.errors import InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.leader.leader import PROPOSALS_PENDING_MAX
 from faunadb.node.member import FLUSH_EVERY_TICKS
-from faunadb.node.requests import NotReadOnly, Outcome
-from faunadb.node.routing.router import Read
+from faunadb.node.requests import NotReadOnly, Outcome, Read
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
@@ -119,7 +118,9 @@ def test_read_point_before_schema_change_sees_old_schema(one: Host) -> None:
     responses: list[Outcome | NotReadOnly] = []
     for ts in (before, one.state.last_ts):
         deadline_s = one.clock.monotonic_s() + 1
-        one.state.read_at([Read(query("B.all().count()"), ts, deadline_s, responses.append)])
+        one.member.reads.read_at(
+            0, [Read(query("B.all().count()"), ts, deadline_s, responses.append)]
+        )
 
     assert [400, 200] == [a.http_status for a in responses if isinstance(a, QueryResponse)]
 

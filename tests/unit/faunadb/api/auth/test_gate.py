@@ -60,9 +60,9 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
     jwt = token({"iss": "https://id", "aud": AUDIENCE + global_id(0, 0), "exp": 2**40})
     secrets = [MADE_UP, deleted["secret"], f"{server_key}:admin", "secret:absent:admin", jwt, "x"]
     cluster.tick(3 * SECONDS)
-    assert leader.member.leadership is not None
-    before = leader.member.core.last.index, leader.member.leadership.issued_us
-    now_us = leader.member.now_us()
+    assert leader.member.leadership.leader is not None
+    before = leader.member.core.last.index, leader.member.leadership.leader.issued_us
+    now_us = leader.member.leadership.now_us()
     headers = {
         "x-last-txn-ts": str(now_us + 58_000_000),
         "x-fauna-request-id": f"{now_us}-{'0' * 32}",
@@ -83,7 +83,7 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
         asyncio.run(send_all(host.member))
 
     assert [401] * 3 * len(secrets) * len(ROUTES) == [each.status for each in responses]
-    assert before == (leader.member.core.last.index, leader.member.leadership.issued_us)
+    assert before == (leader.member.core.last.index, leader.member.leadership.leader.issued_us)
 
 
 def test_write_that_the_leader_rejects_leaves_no_log_entry(leader: Host) -> None:

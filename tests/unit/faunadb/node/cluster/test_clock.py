@@ -146,8 +146,10 @@ def test_last_txn_ts_never_advances_cluster_time(three: Cluster, text: str) -> N
 def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
     """Reads log only a ceiling, and all clocks may have moved backwards (safety rule 9)."""
     old = three.leaders()[-1]
-    assert old.member.leadership is not None
-    old.member.leadership.read_point(30_000_000, 0, lambda *_: None)  # 30 s ahead of the clocks
+    assert old.member.leadership.leader is not None
+    old.member.leadership.leader.read_point(
+        30_000_000, 0, lambda *_: None
+    )  # 30 s ahead of the clocks
     earlier = [old.execute("A.byId(1)!.left") for _ in range(5)][-1]
     three.isolate(old)
     for host in three.hosts:
@@ -198,7 +200,7 @@ def test_leader_waits_for_clock_reports_before_validating_request_id() -> None:
     cluster.elect()
     cluster.now_s += 7200
     leader = cluster.leaders()[-1]
-    leader.member._cluster_clock.reset()
+    leader.member.coordinator._cluster_clock.reset()
     responses = leader.submit(query('Collection.create({name: "A"})', request=request(leader)))
     cluster.pump()
     assert [] == responses

@@ -53,7 +53,7 @@ def reboot(hosts: list[Host], skew_us: int) -> None:
     for host in hosts:
         host.clock.skew_us = skew_us
         member = host.member
-        ClusterClock.__init__(member._cluster_clock, member.core, host.clock)
+        ClusterClock.__init__(member.coordinator._cluster_clock, member.core, host.clock)
 
 
 def stored_versions(host: Host) -> int:
@@ -85,7 +85,9 @@ def test_jump_of_all_clocks_causes_no_election() -> None:
 
     assert term == leader.member.core.term
     for host in cluster.hosts:
-        assert host.member.cluster_time().offset_us == pytest.approx(-YEAR_US, abs=SECOND_US)
+        assert host.member.coordinator.cluster_time().offset_us == pytest.approx(
+            -YEAR_US, abs=SECOND_US
+        )
 
 
 def test_jump_is_followed_after_ten_minutes_despite_an_election() -> None:
@@ -106,7 +108,7 @@ def test_confirmed_jump_is_followed_at_once() -> None:
     cluster, leader = with_session(3)
     earlier = request(leader)
     set_clocks(cluster.hosts, US_PER_HOUR)
-    leader.member.confirm_clock()
+    leader.member.coordinator.confirm_clock()
     cluster.pump()
 
     assert lead_s(leader) == pytest.approx(3600, abs=0.01)
@@ -127,7 +129,7 @@ def test_rebooted_majority_gets_the_time_from_the_remaining_member() -> None:
     rebooted, remaining = cluster.others(leader)
     reboot([leader, rebooted], YEAR_US)
     for host in (leader, rebooted, remaining):
-        host.member.report_status()
+        host.member.coordinator.report_status()
         cluster.pump()
 
     assert lead_s(leader) == pytest.approx(0, abs=0.01)
@@ -166,7 +168,7 @@ def test_wrong_time_after_reboot_is_revoked_if_no_query_saw_it() -> None:
     cluster, leader = with_session(3)
     reboot(cluster.hosts, YEAR_US)
     wait(cluster, 300)
-    assert leader.member.cluster_time().is_provisional
+    assert leader.member.coordinator.cluster_time().is_provisional
     set_clocks(cluster.hosts, 0)
 
     assert lead_s(leader) == pytest.approx(0, abs=0.01)
@@ -176,14 +178,16 @@ def test_wrong_time_after_reboot_is_revoked_if_no_query_saw_it() -> None:
 def test_cluster_time_that_is_ahead_keeps_running_and_converges() -> None:
     cluster, leader = with_session(1)
     set_clocks([leader], US_PER_HOUR)
-    leader.member.confirm_clock()
+    leader.member.coordinator.confirm_clock()
     leader.data("1")
     reboot([leader], 0)
     wait(cluster, 2)
     leader.data('A.create({id: 3, ttl: Time.now().add(2, "seconds")})')
     wait(cluster, 3)
     assert not leader.data("A.byId(3).exists()")
-    assert leader.member.cluster_time().offset_us == pytest.approx(US_PER_HOUR, rel=0.01)
+    assert leader.member.coordinator.cluster_time().offset_us == pytest.approx(
+        US_PER_HOUR, rel=0.01
+    )
     wait(cluster, 600)
     wait(cluster, 10 * 3600)
     assert lead_s(leader) == pytest.approx(1800, abs=5)

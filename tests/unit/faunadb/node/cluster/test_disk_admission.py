@@ -156,7 +156,7 @@ def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     assert {BACKLOG_FULL} == {rejection_message(response) for response in early}
     assert 0 < len(early) < 25
     assert {200, TooManyPending} == set(statuses([outcomes[0] for outcomes in responses]))
-    assert leader.member.leadership is not None
+    assert leader.member.leadership.leader is not None
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> 
     assert configuration.peer(old.id) is None
     three.tick(SECONDS)
 
-    assert old.member.leadership is not None
+    assert old.member.leadership.leader is not None
     assert configuration_id == old.member.core.last
     others[0].log.stalled = False
     three.tick(5 * SECONDS)

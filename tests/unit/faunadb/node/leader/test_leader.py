@@ -27,17 +27,12 @@ from faunadb.model.codec import (
 )
 from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
-from faunadb.node.leader.leader import (
-    RESPONSE_BYTES_MAX,
-    Evaluated,
-    KnownRequest,
-    Leader,
-)
+from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, Leader
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX
-from faunadb.node.requests import Outcome, Query
-from faunadb.node.routing.router import NotLeader, Write
+from faunadb.node.leader.tip import KnownRequest
+from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
 from faunadb.ports import Verdict, WriteCost
-from faunadb.raft.entries import Index, Term
+from faunadb.raft.entries import EntryId, Index, Term
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
 from faunadb.store.writes.effects import Effects, ReadSet
 
@@ -110,9 +105,6 @@ class FakeTip:
         assert query.request is not None
         return self.known.get(query.request)
 
-    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
-        return msgspec.structs.replace(response, txn_ts=ts)
-
 
 class Clock:
     def __init__(self) -> None:
@@ -128,24 +120,34 @@ class Clock:
 class LeaderHarness:
     """A `Leader` whose clock, log and disk space the test controls."""
 
+    term = TERM
+
     def __init__(self, *, granted: bool = True) -> None:
         self.clock, self.wall_us, self.log_last = Clock(), NOW_US, BASE
-        self.backlog_bytes, self.has_space, self.has_reserve = 0, True, True
+        self.uncommitted_bytes, self.has_space, self.has_reserve = 0, True, True
         self.tip = FakeTip()
         self.leader = Leader(
-            term=TERM,
-            log_last=lambda: Index(self.log_last),
+            core=self,
+            run_queue=self,
             counter=TimestampCounter(NOW_US - 5),
             ceiling_us=NOW_US,
             tip=self.tip,
             clock=self.clock,
-            backlog_bytes=lambda: self.backlog_bytes,
             cluster_clock=self,
             admission=self,
             may_batch=lambda: True,
         )
         if granted:
             self.leader.lease_granted()
+
+    @property
+    def last(self) -> EntryId:
+        return EntryId(TERM, Index(self.log_last))
+
+    def run(self, work: Callable[[], None]) -> None:
+        work()
+
+    defer = run
 
     def now_us(self) -> int | None:
         return self.wall_us or None
@@ -284,9 +286,9 @@ def test_rejected_write_is_not_proposed() -> None:
     assert [TooManyPending] == statuses(harness.submit())
     harness.tip.is_open, harness.has_space = True, False
     assert [TooManyPending] == statuses(harness.submit())
-    harness.has_space, harness.backlog_bytes = True, BACKLOG_BYTES_MAX + 1
+    harness.has_space, harness.uncommitted_bytes = True, BACKLOG_BYTES_MAX + 1
     assert [TooManyPending] == statuses(harness.submit())
-    harness.backlog_bytes = BACKLOG_BYTES_MAX
+    harness.uncommitted_bytes = BACKLOG_BYTES_MAX
     assert [] == harness.submit()
 
     assert 1 == len(harness.commit())

@@ -97,5 +97,5 @@ def test_programs_of_uncommitted_schema_are_evicted(three: Cluster) -> None:
     three.tick(3 * SECONDS)
 
     assert [OutcomeUnknown] == statuses([*lost])
-    assert old.member.leadership is None
+    assert old.member.leadership.leader is None
     assert 0 == len(old.engine.programs._programs)

@@ -39,7 +39,7 @@ def test_unsent_reply_is_retried() -> None:
     peers.replies.tick()
 
     assert [(TWO, 1), (TWO, 2)] == peers.received
-    assert 0 == peers.replies.queued_count
+    assert 0 == len(peers.replies._queue)
 
 
 def test_blocked_peer_is_tried_once_per_tick_and_delays_no_other() -> None:
@@ -51,7 +51,7 @@ def test_blocked_peer_is_tried_once_per_tick_and_delays_no_other() -> None:
 
     assert 2 == peers.attempts
     assert [(THREE, 4)] == peers.received
-    assert 3 == peers.replies.queued_count
+    assert 3 == len(peers.replies._queue)
 
 
 def test_queue_is_bounded_by_age_and_size() -> None:
@@ -60,11 +60,11 @@ def test_queue_is_bounded_by_age_and_size() -> None:
     peers.reply(TWO, 1)
     peers.reply(THREE, 2)
     peers.replies.forget(TWO)
-    assert 1 == peers.replies.queued_count
+    assert 1 == len(peers.replies._queue)
     peers.now_s, peers.open = RETRY_FOR_S, {TWO, THREE}
     peers.replies.tick()
     assert [] == peers.received
     peers.open = set()
     peers.reply(TWO, *range(QUEUED_MAX + 1))
 
-    assert QUEUED_MAX == peers.replies.queued_count
+    assert QUEUED_MAX == len(peers.replies._queue)

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome, Query
+from faunadb.node.requests import Outcome, Query, Read, Write
 from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.routing.messages import Forward, Forwarded
-from faunadb.node.routing.router import PointDone, Read, Router, Write
+from faunadb.node.routing.messages import Forward, Forwarded, ReadPointRequest
+from faunadb.node.routing.router import PointDone, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -42,7 +42,7 @@ class Follower:
     own_id = MemberId(1)
 
     def __init__(self) -> None:
-        self.leader = MemberId(2)
+        self.leader_id = MemberId(2)
         self.sent: list[Forward] = []
 
     def is_read_only(self, query: Query) -> bool:
@@ -51,7 +51,7 @@ class Follower:
     def write(self, writes: Sequence[Write]) -> None:
         raise AssertionError("this member is not the leader")
 
-    def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
+    def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
         raise AssertionError("this member is not the leader")
 
     def read_at(self, index: int, reads: Sequence[Read]) -> None:
@@ -67,7 +67,14 @@ class Follower:
 
 def make_router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
     follower, responses = Follower(), list[Outcome]()
-    router = Router(follower, Fixed(), Fixed(first), RunQueue(Fixed().monotonic_s))
+    router = Router(
+        leadership=follower,
+        reads=follower,
+        messenger=follower,
+        clock=Fixed(),
+        random=Fixed(first),
+        run_queue=RunQueue(Fixed().monotonic_s),
+    )
 
     def submit() -> None:
         router.submit(Query(b"{}"), responses.append)
@@ -80,7 +87,7 @@ def test_rejection_by_second_leader_is_unknown_outcome() -> None:
     """The first leader may have applied the write (safety rule 6)."""
     router, follower, responses, submit = make_router()
     submit()
-    follower.leader = MemberId(3)
+    follower.leader_id = MemberId(3)
     router.leader_changed()
     router.flush_batch()
     router.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))

@@ -6,6 +6,7 @@ Safety rules are numbered as in docs/internals/safety.md.
 from collections.abc import Callable, Sequence
 from functools import partial
 
+import msgspec
 import pytest
 
 from faunadb.errors import (
@@ -16,7 +17,16 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.requests import NotReadOnly, Outcome, Query
+from faunadb.node.requests import (
+    Done,
+    NotLeader,
+    NotReadOnly,
+    Outcome,
+    Query,
+    Read,
+    ReadDone,
+    Write,
+)
 from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
 from faunadb.node.routing.messages import (
     Forward,
@@ -25,16 +35,7 @@ from faunadb.node.routing.messages import (
     ReadPoint,
     ReadPointRequest,
 )
-from faunadb.node.routing.router import (
-    QUERIES_PENDING_MAX,
-    Done,
-    NotLeader,
-    PointDone,
-    Read,
-    ReadDone,
-    Router,
-    Write,
-)
+from faunadb.node.routing.router import QUERIES_PENDING_MAX, PointDone, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -52,7 +53,7 @@ class FakeMember:
     own_id = ME
 
     def __init__(self, leader: MemberId = OTHER) -> None:
-        self.leader = leader
+        self.leader_id = leader
         self.now_s = 100.0
         self.time_us = 7_000_000
         self.reachable = True
@@ -62,7 +63,14 @@ class FakeMember:
         self.reads: list[tuple[Query, ReadPoint, ReadDone]] = []
         self.responses: dict[str, list[Outcome]] = {}
         self.generated_count = 0
-        self.router = Router(self, self, self, RunQueue(self.monotonic_s))
+        self.router = Router(
+            leadership=self,
+            reads=self,
+            messenger=self,
+            clock=self,
+            random=self,
+            run_queue=RunQueue(self.monotonic_s),
+        )
 
     # The router's ports
 
@@ -87,8 +95,11 @@ class FakeMember:
     def write(self, writes: Sequence[Write]) -> None:
         self.writes += [(write.query, write.done) for write in writes]
 
-    def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
-        self.points.append((count, last_txn_ts, done))
+    def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
+        def respond(point: ReadPoint) -> None:
+            done(msgspec.structs.replace(point, call=request.call))
+
+        self.points.append((request.count, request.last_txn_ts, respond))
 
     def read_at(self, index: int, reads: Sequence[Read]) -> None:
         self.reads += [(read.query, ReadPoint(0, read.ts, index), read.done) for read in reads]
@@ -120,7 +131,7 @@ class FakeMember:
         self.router.tick()
 
     def elect(self, leader: MemberId) -> None:
-        self.leader = leader
+        self.leader_id = leader
         self.router.leader_changed()
         self.router.flush_batch()
 
@@ -275,7 +286,7 @@ def test_forwarded_query_carries_remaining_timeout() -> None:
 def test_local_write_is_forwarded_after_losing_leadership() -> None:
     member = FakeMember(ME)
     member.submit(WRITE)
-    member.leader = OTHER
+    member.leader_id = OTHER
     member.writes[0][1](NotLeader())
     member.router.leader_changed()
     member.router.flush_batch()

@@ -16,11 +16,11 @@ def test_pending_reads_expire_at_deadline(three: Cluster) -> None:
     three.leaders()[0].data('A.create({name: "x"}).name')
     submitted = [follower.submit(query("A.all().count()", timeout_ms=500)) for _ in range(20)]
     three.pump()
-    assert 20 == follower.member.pending_read_count
+    assert 20 == len(follower.member.reads.pending)
     three.tick(SECONDS)
 
     assert [DeadlineExceeded] * 20 == [type(response) for (response,) in submitted]
-    assert 0 == follower.member.pending_read_count
+    assert 0 == len(follower.member.reads.pending)
 
 
 def test_follower_waits_until_read_point_is_applied(three: Cluster) -> None:

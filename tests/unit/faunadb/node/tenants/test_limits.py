@@ -179,7 +179,10 @@ def test_retry_without_writes_is_logged_only_for_a_writer(
         privileges = f"[{{resource: 'A', actions: {{{action}: true, delete: false}}}}]"
         one.data(f"Role.create({{name: '{name}', privileges: {privileges}}})")
     who = caller(one.data(f"Key.create({{role: '{role}'}}).secret"))
-    before, request = one.member.core.last.index, RequestId(one.member.now_us(), bytes(16))
+    before, request = (
+        one.member.core.last.index,
+        RequestId(one.member.leadership.now_us(), bytes(16)),
+    )
 
     one.data("if (false) A.create({}) else 1", caller=who, request=request, attempt=2)
 

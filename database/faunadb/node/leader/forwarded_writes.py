@@ -8,19 +8,20 @@ from collections.abc import Sequence
 from functools import partial
 
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome, Query
+from faunadb.node.leader.leadership import Leadership
+from faunadb.node.requests import NotLeader, Outcome, Query, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded
-from faunadb.node.routing.reply_queue import ReplyQueue
-from faunadb.node.routing.router import LocalMember, NotLeader, Write
+from faunadb.node.routing.messenger import Messenger
+from faunadb.node.workers.jobs import Workers
 from faunadb.raft.entries import MemberId
 
 
 class ForwardedWrites:
-    """The forwarded writes in progress. `replies` retries the responses that cannot be sent."""
+    """The forwarded writes in progress."""
 
-    def __init__(self, local: LocalMember, replies: ReplyQueue) -> None:
-        self._local, self._replies = local, replies
+    def __init__(self, leadership: Leadership, workers: Workers, messenger: Messenger) -> None:
+        self._leadership, self._workers, self._messenger = leadership, workers, messenger
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
         self._responses = defaultdict[MemberId, list[Forwarded]](list)
 
@@ -31,12 +32,12 @@ class ForwardedWrites:
             key, query = (sender, forward.call), forward.query
             self._queries[key] = query
             writes.append(Write(query, now_s + query.timeout_ms / 1000, partial(self._done, key)))
-        self._local.write(writes)
+        self._leadership.write(writes)
 
     def cancel(self, sender: MemberId, call: int) -> None:
         """Stop a write whose client has disconnected, if it needs or has a worker."""
         if (query := self._queries.get((sender, call))) is not None:
-            self._local.cancel(query)
+            self._workers.cancel(query)
 
     def disconnected(self, member: MemberId) -> None:
         """Stop the writes of `member` and drop their responses. It forwards them again."""
@@ -44,14 +45,14 @@ class ForwardedWrites:
             if sender == member:
                 self.cancel(sender, call)
         self._responses.pop(member, None)
-        self._replies.forget(member)
+        self._messenger.replies.forget(member)
 
     def flush(self) -> None:
         """Send the responses that are ready."""
         while self._responses:
             to, responses = self._responses.popitem()
-            for response in responses[self._local.send_all(to, responses) :]:
-                self._replies.reply(to, response)
+            for response in responses[self._messenger.send_all(to, responses) :]:
+                self._messenger.replies.reply(to, response)
 
     def _done(self, key: tuple[MemberId, int], outcome: Outcome | NotLeader) -> None:
         self._queries.pop(key, None)

@@ -1,0 +1,273 @@
+"""The timers and messages of the cluster-wide policies.
+
+Each policy in `node/cluster/` is a class that keeps its state and returns decisions. `Coordinator`
+calls them when they are due, sends the resulting messages, and passes them the messages of other
+members. A new policy needs such a class, a message in `routing/messages.py`, and a line in
+`Coordinator.tick` and in `Coordinator.received`.
+
+The safety rules cited here are listed in `docs/internals/safety.md`.
+"""
+
+from collections.abc import Callable
+from typing import Protocol
+
+from faunadb.model.codec import HashPoint, RaiseFeatureLevel
+from faunadb.node.cluster.clock import ClusterClock
+from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
+from faunadb.node.cluster.peer_health import choose_successor
+from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
+from faunadb.node.cluster.steady_time import SteadyTime
+from faunadb.node.effects import EffectRunner
+from faunadb.node.leader.leadership import Leadership
+from faunadb.node.routing.messages import (
+    ClusterTime,
+    HashReport,
+    MemberStatus,
+    NodeMessage,
+    RateUsage,
+    SnapshotTicket,
+)
+from faunadb.node.routing.messenger import Messenger
+from faunadb.node.routing.router import Router
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.tenants.rates import RateLimiter
+from faunadb.ports import Clock
+from faunadb.raft.core import Core
+from faunadb.raft.entries import Entry, Index, MemberId, SnapshotMeta
+from faunadb.raft.events import LogCompacted, Role, RoleChange, SendSnapshot, TransferRequested
+from faunadb.raft.state import NO_MEMBER
+
+STATUS_EVERY_TICKS = 100
+RATES_EVERY_TICKS = 10
+STEER_EVERY_TICKS = 10
+DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
+HASH_EVERY_TICKS = 3000
+
+
+class SnapshotService(LocalDisk, Protocol):
+    """Creates, sends and installs snapshots. See `server/storage/snapshot_manager.py`."""
+
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
+
+    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None: ...
+
+    @property
+    def stage(self) -> SnapshotStage: ...
+
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
+        """Start a due snapshot if `may_start`, and return the index to compact the log through."""
+        ...
+
+
+class Coordinator:
+    """Runs the policies for time, disk space, feature levels, snapshots, rates and state hashes.
+
+    `diverged` holds the members whose state hash differed from this member's.
+    """
+
+    def __init__(
+        self,
+        *,
+        core: Core,
+        state: AppliedState,
+        leadership: Leadership,
+        router: Router,
+        effects: EffectRunner,
+        messenger: Messenger,
+        clock: Clock,
+        cluster_clock: ClusterClock,
+        disk_admission: DiskAdmission,
+        snapshots: SnapshotService,
+        rates: RateLimiter,
+    ) -> None:
+        self._own_id, self._core, self._state = core.member, core, state
+        self._leadership, self._router = leadership, router
+        self._effects, self._messenger = effects, messenger
+        self._clock, self._cluster_clock = clock, cluster_clock
+        self._disk_admission, self._snapshots, self._rates = disk_admission, snapshots, rates
+        self._snapshot_scheduler = SnapshotScheduler(core.member)
+        self.diverged: set[MemberId] = set()
+
+    # ------------------------------------------------------------ events
+
+    def tick(self, ticks: int) -> None:
+        """Run the policies that are due. `ticks` counts the ticks since the process started."""
+        self._report_hashes()
+        if ticks % STATUS_EVERY_TICKS == 1:
+            self.report_status()
+            self._maybe_transfer_leadership()
+        if self._is_disk_check_due(ticks):
+            self._snapshot_and_compact()
+        if ticks % RATES_EVERY_TICKS == 0 and (
+            usage := self._rates.take_usage(self._clock.monotonic_s())
+        ):
+            self._messenger.broadcast(RateUsage(usage))
+        if ticks % STEER_EVERY_TICKS == 0:
+            self._steer_clock()
+        if ticks % HASH_EVERY_TICKS == 0:
+            self._leadership.propose(HashPoint())
+
+    def received(self, sender: MemberId, message: NodeMessage) -> None:
+        """Pass a message from another member to its policy."""
+        match message:
+            case MemberStatus():
+                self._on_member_status(sender, message)
+            case ClusterTime():
+                self._on_cluster_time(message)
+            case HashReport():
+                self._compare_hash(sender, message)
+            case SnapshotTicket(ticket):
+                self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
+            case RateUsage(usage):
+                self._rates.add_usage(usage, self._clock.monotonic_s())
+
+    def role_changed(self, change: RoleChange) -> None:
+        """Discard the reports that this member collected as leader, and send its own report."""
+        if change.role is not Role.LEADER:
+            self._cluster_clock.reset()
+            self._disk_admission.reset()
+        self.report_status()
+        self._maybe_transfer_leadership()
+
+    def applied(self, entries: tuple[Entry, ...]) -> None:
+        """Count applied entries toward the next check of the disk."""
+        self._snapshot_scheduler.record_applied(sum(len(entry.raw) for entry in entries))
+
+    # ------------------------------------------------------------ status reports
+
+    def report_status(self) -> None:
+        """Report this member's wall clock, feature level and disk space to the leader.
+
+        The leader records its own status directly.
+        """
+        wall_us, level = self._clock.wall_us(), self._state.supported_feature_level
+        time = self._cluster_clock.estimate()
+        if self._leadership.leader is not None:
+            self._disk_admission.refresh()
+            self._cluster_clock.record(self._own_id, wall_us, time)
+            self._record_feature_level(self._own_id, level)
+            self._steer_clock()
+        elif self._leadership.leader_id:
+            status = MemberStatus(
+                self._core.term, wall_us, level, self._disk_admission.local_level(), time
+            )
+            self._messenger.send(self._core.leader, status)
+
+    def _on_member_status(self, sender: MemberId, status: MemberStatus) -> None:
+        """Record a member's status on the leader, and reply with the cluster time."""
+        if self._leadership.leader is None or status.term != self._core.term:
+            return
+        self._record_feature_level(sender, status.feature_level)
+        self._disk_admission.record(sender, status.admission)
+        self._cluster_clock.record(sender, status.wall_us, status.time)
+        self._steer_clock()
+        if (time := self._time_message()) is not None:
+            self._messenger.send(sender, time)
+
+    def _record_feature_level(self, member: MemberId, supported: int) -> None:
+        """Record the level that a member supports, and raise the cluster's level if possible."""
+        leader = self._leadership.leader
+        assert leader is not None
+        leader.feature_levels.record(member, supported)
+        configuration, current = self._core.configuration[1], self._state.feature_level
+        level = leader.feature_levels.next_level(self._own_id, configuration, current)
+        if level is not None:
+            leader.propose(RaiseFeatureLevel(level))
+
+    def _maybe_transfer_leadership(self) -> None:
+        """Transfer leadership if this leader's clock is skewed or its disk is limiting writes.
+
+        The successor must not have the same problem (safety rules 11 and 21).
+        """
+        if self._leadership.leader is None:
+            return
+        excluded = self._cluster_clock.skewed_voters()
+        if not self._cluster_clock.is_own_clock_wrong():
+            short_of_space = self._disk_admission.voters_short_of_space()
+            if short_of_space is None:
+                return
+            excluded |= short_of_space
+        successor = choose_successor(self._core, excluded)
+        if successor is not None:
+            self._effects.step(TransferRequested(successor))
+
+    # ------------------------------------------------------------ cluster time
+
+    def cluster_time(self) -> SteadyTime | None:
+        """Return the present cluster time, or None if this member has never known it."""
+        return self._cluster_clock.estimate()
+
+    @property
+    def clock_skewed_voters(self) -> frozenset[int]:
+        """The voters whose clock is over one second from the median. Empty except on the leader."""
+        if self._leadership.leader is None:
+            return frozenset()
+        return self._cluster_clock.skewed_voters()
+
+    def confirm_clock(self) -> None:
+        """Make cluster time follow the wall clocks at once. Does nothing except on the leader."""
+        if self._leadership.leader is not None:
+            self._steer_clock()
+            self._cluster_clock.confirm()
+            self._broadcast_time()
+
+    def _steer_clock(self) -> None:
+        """Adjust cluster time, and announce it if it has become known or taken a large step."""
+        leader = self._leadership.leader
+        if leader is not None and self._cluster_clock.steer(leader.issued_us):
+            self._broadcast_time()
+            self._router.leader_changed()  # resend the queries that waited for the time
+
+    def _broadcast_time(self) -> None:
+        if (message := self._time_message()) is not None:
+            self._messenger.broadcast(message)
+
+    def _time_message(self) -> ClusterTime | None:
+        time = self._cluster_clock.estimate()
+        if time is None or self._cluster_clock.now_us() is None:
+            return None
+        return ClusterTime(self._core.term, time)
+
+    def _on_cluster_time(self, message: ClusterTime) -> None:
+        if message.term >= self._core.term and self._cluster_clock.sync_with_leader(message.time):
+            self._router.leader_changed()  # resend the writes that needed a time for their ID
+
+    # ------------------------------------------------------------ disk space and snapshots
+
+    def _is_disk_check_due(self, ticks: int) -> bool:
+        has_changed = self._state.stored != self._disk_admission.measured_index
+        return (
+            ticks % (DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS) == 1
+            or self._snapshot_scheduler.compaction_check_due
+            or self._disk_admission.is_waiting
+        )
+
+    def _snapshot_and_compact(self) -> None:
+        """Announce the snapshot ticket, start a snapshot if it is granted, and compact the log."""
+        scheduler = self._snapshot_scheduler
+        ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
+        if ticket is not None:
+            for voter in scheduler.ticket_recipients(self._core.configuration[1]):
+                self._messenger.send(voter, SnapshotTicket(ticket))
+        level = self._disk_admission.local_level()
+        through = self._snapshots.tick(self._state.stored, may_start=ticket == GRANTED)
+        self._disk_admission.measured(self._state.stored)
+        if scheduler.advance_compaction(through):
+            self._effects.step(LogCompacted(through))
+        if self._disk_admission.local_level() != level:
+            self.report_status()
+        if self._leadership.leader is not None and not self._core.transferring_to:
+            self._leadership.leader.disk_measured()
+
+    # ------------------------------------------------------------ state hashes
+
+    def _report_hashes(self) -> None:
+        for index, state_hash in self._state.take_hashes():
+            if self._core.leader not in {NO_MEMBER, self._own_id}:
+                self._messenger.send(self._core.leader, HashReport(index, state_hash))
+
+    def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
+        """Record a hash mismatch. It means that one of the two members has a corrupt state."""
+        own = self._state.hash_at(Index(report.index))
+        if own is not None and own != report.state_hash:
+            self.diverged.add(sender)

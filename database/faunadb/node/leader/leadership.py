@@ -1,0 +1,224 @@
+"""A member's role as leader, which begins and ends with Raft's elections.
+
+`Leadership` exists on every member, and holds a `Leader` while the member leads and is ready to
+evaluate writes. The safety rules cited here are listed in `docs/internals/safety.md`.
+"""
+
+from collections.abc import Callable, Sequence
+
+from faunadb.errors import InvalidRequest
+from faunadb.model.codec import Command, EnableWrites, LeaseWorker
+from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
+from faunadb.node.cluster.disk_admission import DiskAdmission
+from faunadb.node.leader.leader import Leader
+from faunadb.node.leader.tip import LeaderTip
+from faunadb.node.query.engine import QueryEngine
+from faunadb.node.requests import NotLeader, Write, tenant_path
+from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
+from faunadb.node.routing.router import PointDone
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.workers.jobs import Workers
+from faunadb.ports import Clock
+from faunadb.raft.core import Core
+from faunadb.raft.entries import Entry, MemberId
+from faunadb.raft.events import ReadReady, ReadRequested, Role, RoleChange
+from faunadb.raft.state import NO_MEMBER
+from faunadb.store.keyspace.ids import IdSource
+
+TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in about 40 ms at most.
+
+
+class Leadership:
+    """This member's role as leader. Every method is safe to call on a follower.
+
+    `leader` is None unless the member leads and is ready to evaluate writes. `may_batch` returns
+    whether a log entry may hold several transactions.
+    """
+
+    def __init__(
+        self,
+        *,
+        core: Core,
+        state: AppliedState,
+        engine: QueryEngine,
+        workers: Workers,
+        clock: Clock,
+        cluster_clock: ClusterClock,
+        admission: DiskAdmission,
+        may_batch: Callable[[], bool],
+    ) -> None:
+        self.own_id = core.member
+        self.leader: Leader | None = None
+        self._core, self._state, self._engine, self._workers = core, state, engine, workers
+        self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
+        self._may_batch = may_batch
+        self._ids: IdSource | None = None
+        self._read_tokens = 0
+
+    # ------------------------------------------------------------ requests
+
+    @property
+    def leader_id(self) -> MemberId:
+        """The current leader, or `NO_MEMBER`. This member counts only once it can evaluate."""
+        leader_id = self._core.leader
+        return NO_MEMBER if leader_id == self.own_id and self.leader is None else leader_id
+
+    def write(self, writes: Sequence[Write]) -> None:
+        """Evaluate writes at the tip, or end them with `NotLeader`."""
+        if self.leader is None or self._core.transferring_to:
+            for write in writes:
+                write.done(NotLeader())
+        else:
+            self.leader.write(self._state.run_queue.in_slice(writes, tenant_path, self.write))
+
+    def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
+        """Issue read timestamps. If the point's `ts` is 0, the caller must retry or fail."""
+        # Until this process has known the time, a read would run at the time of the last shutdown.
+        if self.leader is None or not self.now_us():
+            done(ReadPoint(request.call, 0, 0))
+            return
+        try:
+            self.leader.read_point(
+                request.count,
+                request.last_txn_ts,
+                lambda ts, index: done(ReadPoint(request.call, ts, index)),
+            )
+        except InvalidRequest as error:
+            done(ReadPoint(request.call, 0, 0, encode_refusal(error)))
+
+    def now_us(self) -> int:
+        """Return the cluster time for new request IDs, or 0 while it is unknown.
+
+        A member does not use its own wall clock, because the leader would reject the IDs if that
+        clock were wrong.
+        """
+        if self.leader is not None and self._cluster_clock.now_us() is not None:
+            return self.leader.time_us
+        return self._cluster_clock.follower_now_us()
+
+    def propose(self, command: Command) -> None:
+        """Add a command to the current batch. Does nothing except on the leader."""
+        if self.leader is not None:
+            self.leader.propose(command)
+
+    def enable_writes(self) -> None:
+        """Propose to enable client writes (safety rule 26). Does nothing except on the leader."""
+        self.propose(EnableWrites())
+
+    # ------------------------------------------------------------ events
+
+    def role_changed(self, change: RoleChange) -> None:
+        """Resign from an earlier term, and start evaluating writes if this member now leads."""
+        is_leading = change.role is Role.LEADER
+        if self.leader is not None and (not is_leading or self.leader.term != change.term):
+            self.resign()
+        if is_leading and self.leader is None:
+            self.start()
+
+    def start(self) -> bool:
+        """Start evaluating writes, or return False if the inherited entries are too large.
+
+        Loading those into the tip would delay the first heartbeats and cause another election
+        (safety rule 29). Raft commits them meanwhile, and a later tick finds them in the store.
+        """
+        state = self._state
+        tail = self._core.entries_after(state.applied)
+        if state.unstored_bytes + sum(len(entry.raw) for entry in tail) > TAIL_BYTES_MAX:
+            return False
+        highest_us = state.highest_us(tail)
+        tip = LeaderTip(
+            term=self._core.term,
+            state=state,
+            tail=tail,
+            engine=self._engine,
+            workers=self._workers,
+            clock=self._clock,
+            generate_id=self._generate_id,
+        )
+        self.leader = Leader(
+            core=self._core,
+            run_queue=state.run_queue,
+            counter=TimestampCounter(highest_us),
+            ceiling_us=highest_us,
+            tip=tip,
+            clock=self._clock,
+            cluster_clock=self._cluster_clock,
+            admission=self._admission,
+            may_batch=self._may_batch,
+        )
+        self.check_lease()
+        if not self.leader.has_lease:  # The lease makes document IDs unique (safety rule 27).
+            self.leader.propose(LeaseWorker(self.own_id, state.process))
+        return True
+
+    def resign(self) -> None:
+        """Discard the `Leader` and its tip, and fail the requests that wait for it."""
+        if self.leader is not None:
+            resigned, self.leader = self.leader, None
+            resigned.resign()
+
+    def check_lease(self) -> None:
+        """Resume the writes that waited for this process's worker number, if it is in the store."""
+        if self.leader is not None and not self.leader.has_lease and self._state.lease:
+            self.leader.lease_granted()
+
+    def applied(self, entries: tuple[Entry, ...]) -> None:
+        """Respond to the writes and confirmed reads that waited for `entries` to commit."""
+        leader = self.leader
+        if leader is None:
+            return
+        leader.end_view()
+        self.check_lease()
+        leader.proposals.committed([(entry.index, entry.term) for entry in entries])
+        leader.read_index.applied(entries[-1].index)
+        if entries[0].index <= leader.background_index <= entries[-1].index:
+            self._state.run_queue.defer(self._run_background_step)
+
+    def tick(self) -> None:
+        """Fail the proposals that are past their deadline, and continue background work."""
+        if self.leader is not None:
+            self.leader.proposals.expire(self._clock.monotonic_s())
+            self._run_background_step()
+
+    def begin_read_round(self) -> ReadRequested | None:
+        """Return the request for a ReadIndex round, or None if no response waits for one."""
+        if self.leader is None or not self.leader.read_index.has_waiters():
+            return None
+        self._read_tokens += 1
+        self.leader.read_index.begin(self._read_tokens, self.leader.last)
+        return ReadRequested(self._read_tokens)
+
+    def end_view(self) -> None:
+        """Release the tip's store reader at the end of a batch."""
+        if self.leader is not None:
+            self.leader.end_view()
+
+    # ------------------------------------------------------------ `effects.Proposer`
+
+    def take_payloads(self) -> list[bytes]:
+        return self.leader.proposals.take_payloads() if self.leader is not None else []
+
+    def read_ready(self, ready: ReadReady) -> None:
+        if self.leader is None:
+            return
+        if ready.index is None:
+            self.leader.read_index.failed(ready.token)
+        else:
+            self.leader.read_index.confirmed(ready.token, self._state.applied)
+
+    # ------------------------------------------------------------ helpers
+
+    def _run_background_step(self) -> None:
+        """Propose the next step of an index build or of history removal."""
+        if self.leader is not None and not self._core.transferring_to:
+            self._state.start_flush()  # an index build compares the stored size with the quota
+            self.leader.end_view()
+            self.leader.run_background_step()
+
+    def _generate_id(self, now_us: int) -> int:
+        if self._ids is None:
+            lease = self._state.lease
+            assert lease is not None, "a leader must lease a worker number before it evaluates"
+            self._ids = IdSource(lease.worker)
+        return self._ids.generate(now_us)

@@ -1,0 +1,51 @@
+"""The sending of non-Raft messages to other members.
+
+A send fails while the peer's queue is full or its connection is being re-established.
+"""
+
+from collections.abc import Callable
+
+from faunadb.node.routing.messages import (
+    BATCH_BYTES_MAX,
+    NODE_MESSAGE_KIND,
+    Batchable,
+    NodeMessage,
+    encode_in_batches,
+    encode_node_message,
+)
+from faunadb.node.routing.reply_queue import ReplyQueue
+from faunadb.ports import Clock, Peers
+from faunadb.raft.core import Core
+from faunadb.raft.entries import MemberId
+
+
+class Messenger:
+    """Encodes and sends messages. `replies` retries the responses that cannot be sent at once.
+
+    `may_batch` returns whether every member can decode several messages in one.
+    """
+
+    def __init__(
+        self, core: Core, peers: Peers, clock: Clock, may_batch: Callable[[], bool]
+    ) -> None:
+        self._core, self._peers, self._may_batch = core, peers, may_batch
+        self.replies = ReplyQueue(self.send, clock.monotonic_s)
+
+    def send(self, to: MemberId, message: NodeMessage) -> bool:
+        """Send a message, and return whether the connection accepted it."""
+        return self._peers.send_node(to, NODE_MESSAGE_KIND, encode_node_message(message))
+
+    def send_all(self, to: MemberId, messages: Batchable) -> int:
+        """Send messages in order until one is refused, and return how many were accepted."""
+        sent_count = 0
+        for count, body in encode_in_batches(messages, BATCH_BYTES_MAX if self._may_batch() else 0):
+            if not self._peers.send_node(to, NODE_MESSAGE_KIND, body):
+                break
+            sent_count += count
+        return sent_count
+
+    def broadcast(self, message: NodeMessage) -> None:
+        """Send a message once to every other member of the latest configuration."""
+        for peer in self._core.configuration[1].all_peers():
+            if peer.id != self._core.member:
+                self.send(peer.id, message)

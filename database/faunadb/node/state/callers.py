@@ -1,0 +1,128 @@
+"""The identification of callers by a member's own applied state.
+
+That state may be stale, so the answers decide only how a request is admitted, routed and logged.
+`QueryEngine.enter` authenticates the caller again in the snapshot that the query reads.
+"""
+
+from functools import partial
+
+import msgspec
+
+from faunadb.errors import Unauthorized
+from faunadb.fql.auth.database_scope import select_database
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.model.codec import (
+    QueryResponse,
+)
+from faunadb.model.schema import Document, Schema, database_path
+from faunadb.node.query.engine import QueryEngine
+from faunadb.node.query.internal_error import INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader
+from faunadb.node.requests import Caller, NotReadOnly, Query
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.tenants.tenant import ROOT_TENANT, UNVERIFIED, Tenant
+from faunadb.ports import Clock
+
+
+class Callers:
+    """Resolves secrets to their keys, databases and tenants. Times are in microseconds."""
+
+    def __init__(self, state: AppliedState, engine: QueryEngine, clock: Clock) -> None:
+        self._state, self._engine, self._clock = state, engine, clock
+
+    def accepts(self, caller: Caller, now_us: int) -> bool:
+        """Return whether the stored state, which may be stale, authenticates `caller`."""
+        ts = max(self._state.last_ts, now_us)
+        try:
+            with self._state.kv.read() as stored:
+                reader = MeteredReader(stored, self._clock.monotonic_s)
+                schema_of = partial(self._state.schema, reader, ts)
+                root = self._engine.view(reader, schema_of, ts, defer_id_to_worker)
+                entered = self._engine.enter(Query(b"", caller=caller), root, reader.budget)
+                return not isinstance(entered, QueryResponse)
+        except OverBudget:
+            pass  # The role predicates are too expensive here, so check only the secret.
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return False
+        try:
+            return self.schema_at(caller, ts) is not None
+        except OverBudget:
+            return False
+
+    def is_root_admin_key(self, caller: Caller, now_us: int) -> bool:
+        """Return whether `caller` is an admin key of the root database, by the stored state."""
+        claim, is_scoped = caller.claim, caller.path or caller.requested_role not in ("", "admin")
+        if claim is None or claim.kind != "key" or is_scoped:
+            return False
+        path, key = self.locate(caller, now_us)
+        return path == database_path(()) and key is not None and key.data.get("role") == "admin"
+
+    def locate(self, caller: Caller, now_us: int = 0) -> tuple[str | None, Document | None]:
+        """Return the path of the caller's database and its key or token, by the stored state.
+
+        The path is None if the state does not accept the caller. A JWT is not verified.
+        """
+        ts, claim = max(self._state.last_ts, now_us), caller.claim
+        try:
+            with self._state.kv.read() as reader:
+                root = self._engine.view(reader, _no_schema, ts, defer_id_to_worker)
+                if claim is not None and claim.kind == "jwt":
+                    view, secret = root.database(claim.database), None
+                else:
+                    view, secret = select_database(root, claim, caller.path)
+                return None if view is None else database_path(view.ancestors), secret
+        except Unauthorized:
+            pass
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+        return None, None
+
+    def tenant_of(self, caller: Caller) -> Tenant:
+        """Return the tenant whose limits apply to `caller`, or `UNVERIFIED`."""
+        if caller.claim is None and not caller.path:
+            return ROOT_TENANT
+        try:
+            return self._state.tenants.find(caller, lambda: self._state.last_ts)
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return UNVERIFIED
+
+    def with_tenant(self, query: Query) -> Query:
+        """Return `query` with the tenant of its caller, and within that tenant's timeout."""
+        tenant = UNVERIFIED if query.is_probe else self.tenant_of(query.caller)
+        if tenant is ROOT_TENANT:
+            return query
+        timeout_ms = min(query.timeout_ms, tenant.timeout_ms or query.timeout_ms)
+        return msgspec.structs.replace(query, tenant=tenant, timeout_ms=timeout_ms)
+
+    def schema_at(self, caller: Caller, ts: int) -> Schema | None:
+        """Return the schema of the caller's database, or None if the caller cannot access it.
+
+        Raises `OverBudget`.
+        """
+        with self._state.kv.read() as stored:
+            reader = MeteredReader(stored, self._clock.monotonic_s)
+            schema_of = partial(self._state.schema, reader, ts)
+            root = self._engine.view(reader, schema_of, ts, defer_id_to_leader)
+            try:
+                return select_database(root, caller.claim, caller.path)[0].schema
+            except Unauthorized:
+                return None
+            except INTERNAL_ERRORS as error:
+                self._engine.on_internal_error(error)
+                return None
+
+
+def defer_id_to_leader(_: int) -> int:
+    """Reroute a read that needs a new ID, as a cursor or computed field may, to the leader."""
+    raise NotReadOnly
+
+
+def defer_id_to_worker(_: int) -> int:
+    """Move a feed request that needs a new ID to a worker, since feeds never go to the leader."""
+    raise OverBudget
+
+
+def _no_schema(database: int) -> Schema:
+    return Schema(database, 0, {}, {}, {})

@@ -1,0 +1,196 @@
+"""The evaluation of read-only queries against a member's applied state.
+
+A read waits until the member has applied the log entry of its read point and has written that entry
+to the store. It then runs on the event loop, or in a worker if it exceeds its budget there.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
+from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.wire.request_body import check_nesting
+from faunadb.model.codec import (
+    IMPORT_FEATURE_LEVEL,
+    QueryResponse,
+)
+from faunadb.model.schema import Schema
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
+from faunadb.node.query.program_cache import is_large
+from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import (
+    Access,
+    Cancel,
+    NotReadOnly,
+    Outcome,
+    Query,
+    Read,
+    access_of,
+    tenant_path,
+)
+from faunadb.node.state.applied import AppliedState
+from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
+from faunadb.node.state.pending_reads import PendingReads
+from faunadb.node.workers.jobs import Workers
+from faunadb.ports import Clock
+from faunadb.store.keyspace.ports import Reader
+
+_IMPORT_NOT_ENABLED = (
+    "The cluster does not support imports yet. Retry when all members run the same version."
+)
+
+
+class LocalReads:
+    """Decides which queries are read-only, and evaluates them. `pending` holds the waiting ones."""
+
+    def __init__(
+        self,
+        state: AppliedState,
+        callers: Callers,
+        engine: QueryEngine,
+        workers: Workers,
+        clock: Clock,
+    ) -> None:
+        self._state, self._callers, self._clock = state, callers, clock
+        self._engine, self._workers = engine, workers
+        self.pending = PendingReads[Read]()
+
+    @property
+    def stored(self) -> tuple[int, int]:
+        """The last log index in this member's store, and the last transaction's timestamp."""
+        return self._state.stored, self._state.last_ts
+
+    def is_read_only(self, query: Query) -> bool:
+        """Return whether the query is known not to write. Raises `InvalidRequest`."""
+        if query.is_import:
+            if self._state.feature_level < IMPORT_FEATURE_LEVEL:
+                raise TooManyPending(_IMPORT_NOT_ENABLED, retry_after_s=1)
+            return False
+        database = self._callers.tenant_of(query.caller).database
+        schema = None if database is None else self._state.schemas.cached_latest(database)
+        if schema is not None:
+            try:
+                return self._is_read_only_in(schema, query)
+            except InvalidRequest:
+                pass  # The tenant can outlive its secret, and an invalid secret takes precedence.
+        try:
+            schema = self._callers.schema_at(query.caller, self._state.last_ts)
+        except OverBudget:
+            return True  # `read_at` reroutes the query unless it can prove that
+        if schema is None:
+            # Do not compile for an invalid secret. `read_at` makes the authoritative check.
+            return True
+        return self._is_read_only_in(schema, query)
+
+    def read_at(self, index: int, reads: Sequence[Read]) -> None:
+        """Evaluate one or more read-only queries once the log entry `index` is applied."""
+        if index <= self._state.applied:
+            self._read_when_stored(reads)
+        else:
+            self.pending.add(index, reads)
+
+    def resume(self) -> None:
+        """Evaluate the waiting reads whose log entry has been applied."""
+        if self.pending and (reads := self.pending.take_ready(self._state.applied)):
+            self._read_when_stored(reads)
+
+    def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
+        """Serve a feed request as of the last locally applied transaction, without a read point."""
+        assert query.feed is not None, "only feed requests may skip the read point"
+        query = self._callers.with_tenant(query)
+
+        def on_outcome(outcome: Outcome | NotReadOnly) -> None:
+            assert not isinstance(outcome, NotReadOnly)
+            done(outcome)
+
+        deadline_s = self._clock.monotonic_s() + query.timeout_ms / 1000
+        self._read_when_stored([Read(query, self._state.last_ts, deadline_s, on_outcome)])
+        return partial(self.cancel, query)
+
+    def cancel(self, query: Query) -> None:
+        """Fail `query` if it is waiting for a worker or running in one."""
+        self._workers.cancel(query)
+
+    def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
+        if (access := access_of(query)) is not Access.UNKNOWN:
+            return access is Access.READ
+        if is_large(query):
+            check_nesting(query.body)
+            return False
+        budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
+        try:
+            prepared = self._engine.programs.prepare(query, schema, budget)
+        except OverBudget:
+            return False  # too long to compile here, so the leader passes it to a worker
+        return isinstance(prepared, QueryResponse) or prepared.program.read_only
+
+    def _is_read_only_at(self, query: Query, ts: int) -> bool:
+        """Return whether a query that ran out of budget is proven not to write at `ts`.
+
+        It may have run out before it was compiled, and a worker discards the writes of a read.
+        """
+        if access_of(query) is Access.READ:
+            return True
+        try:
+            schema = self._callers.schema_at(query.caller, ts)
+            return schema is not None and self._is_read_only_in(schema, query)
+        except (OverBudget, InvalidRequest):
+            return False
+
+    def _read_when_stored(self, reads: Sequence[Read]) -> None:
+        self._state.when_stored(partial(self._read_batch, reads), tenant_path(reads[0]))
+
+    def _read_batch(self, reads: Sequence[Read]) -> None:
+        """Evaluate reads with one store reader.
+
+        Their callbacks run after it is closed. They may start a flush, and an older reader would
+        then put an outdated schema into the cache.
+        """
+        with self._state.kv.read() as stored:
+            outcomes = [
+                (read, self._try_read(stored, read))
+                for read in self._state.run_queue.in_slice(reads, tenant_path, self._read_batch)
+            ]
+        for read, outcome in outcomes:
+            if outcome is None:
+                self._workers.read(read.query, read.ts, read.deadline_s, read.done)
+            else:
+                read.done(outcome)
+
+    def _try_read(self, stored: Reader, read: Read) -> Outcome | NotReadOnly | None:
+        """Return the outcome of a read, or None if it needs a worker."""
+        if self._clock.monotonic_s() >= read.deadline_s:
+            return DeadlineExceeded("The deadline passed before the query began.")
+        try:
+            return self._read(stored, read.query, read.ts)
+        except OverBudget:
+            return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
+        except (InvalidRequest, NotReadOnly) as error:
+            return error
+
+    def _read(self, stored: Reader, query: Query, ts: int) -> QueryResponse:
+        reader = MeteredReader(stored, self._clock.monotonic_s)
+        schema_of = partial(self._state.schema, reader, ts)
+        if query.feed is not None:
+            params = EvaluationParams(
+                ts,
+                reader.budget,
+                _never_late,
+                defer_id_to_worker,
+                self._state.cached_changes,
+            )
+            return self._engine.feed(query, schema_of, reader, params)
+        try:
+            root = self._engine.view(reader, schema_of, ts, defer_id_to_leader)
+            response = self._engine.read(query, root, reader.budget)
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            response = INTERNAL_ERROR_RESPONSE
+        return fill_txn_time(response, ts)
+
+
+def _never_late() -> bool:
+    """Report no timeout. On the event loop, the budget already limits the time."""
+    return False

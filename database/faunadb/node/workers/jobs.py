@@ -1,0 +1,139 @@
+"""Jobs, which are the queries that take too long for the event loop.
+
+`Workers` is the interface through which a member submits them. `evaluate_job` evaluates one. The
+worker processes, the simulator and the tests all call it, and differ only in when they do so.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+
+from faunadb.errors import FaunaError, InvalidRequest
+from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.feeds import DEADLINE_FRACTION
+from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.requests import Evaluated, Query
+from faunadb.node.workers.protocol import Job, JobResult
+from faunadb.ports import Clock
+from faunadb.store.keyspace.ids import IdSource
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.replicated.metadata import read_metadata
+from faunadb.store.schema import SchemaCache
+
+RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
+JobDone = Callable[[JobResult | FaunaError], None]
+
+
+class Workers(ABC):
+    """The workers of one member. `pool.WorkerPool` runs them as processes.
+
+    `ts` is in microseconds and `deadline_s` is a monotonic time. Each `done` is called once.
+    """
+
+    def write(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: Callable[[Evaluated | FaunaError], None],
+    ) -> None:
+        """Evaluate a write against the applied state. The effects record which state was used."""
+
+        def on_result(outcome: JobResult | FaunaError) -> None:
+            if isinstance(outcome, FaunaError):
+                done(outcome)
+            else:
+                assert outcome.response is not None
+                assert outcome.effects is not None
+                done(Evaluated(outcome.response, outcome.effects))
+
+        self.submit(query, ts, term, deadline_s, on_result)
+
+    def read(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[QueryResponse | FaunaError], None],
+    ) -> None:
+        """Evaluate a read-only query at `ts`."""
+
+        def on_result(outcome: JobResult | FaunaError) -> None:
+            if isinstance(outcome, FaunaError):
+                done(outcome)
+            else:
+                assert outcome.response is not None
+                done(fill_txn_time(outcome.response, ts))
+
+        self.submit(query, ts, 0, deadline_s, on_result)
+
+    @abstractmethod
+    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+        """Queue a job: a read if `term` is 0, and otherwise a write for that term."""
+
+    @abstractmethod
+    def cancel(self, query: Query) -> None:
+        """Fail the job of this very `query` object, if there is one, and free its worker."""
+
+
+def evaluate_job(
+    job: Job,
+    reader: Reader,
+    *,
+    engine: QueryEngine,
+    schemas: SchemaCache,
+    ids: IdSource,
+    clock: Clock,
+) -> JobResult | FaunaError:
+    """Evaluate a job against the stored state in `reader`, with a worker's budget.
+
+    The response still has placeholders for the transaction time. Raises `MemoryError`.
+    """
+    # A page of an event feed ends shortly before the query's timeout.
+    end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION
+    budget = Budget(STEPS_IN_WORKER, deep=True)
+    params = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
+    try:
+        if job.term:
+            return _evaluate_write(job, reader, engine, schemas, params)
+        return _evaluate_read(job, reader, engine, schemas, params)
+    except OverBudget as over:
+        return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
+    except FaunaError as error:
+        return error.with_traceback(None)  # The frames would keep the query's memory in use.
+
+
+def _evaluate_write(
+    job: Job, reader: Reader, engine: QueryEngine, schemas: SchemaCache, params: EvaluationParams
+) -> JobResult:
+    """Evaluate a write against a stored state that may be behind the tip.
+
+    The job's timestamp was issued when it was queued. It is advanced if necessary, so that the
+    write sees everything applied since then.
+    """
+    record = read_metadata(reader)
+    ts = record.write_snapshot_ts(job.ts)
+    schema_of = partial(schemas.at, reader, ts=ts)
+    root = engine.view(reader, schema_of, ts, params.generate_id, record.last_ts)
+    return JobResult(
+        *engine.execute_with_effects(job.query, root, params.budget, record.applied, job.term)
+    )
+
+
+def _evaluate_read(
+    job: Job, reader: Reader, engine: QueryEngine, schemas: SchemaCache, params: EvaluationParams
+) -> JobResult:
+    schema_of = partial(schemas.at, reader, ts=job.ts)
+    if job.query.feed is not None:
+        return JobResult(engine.feed(job.query, schema_of, reader, params))
+    root = engine.view(reader, schema_of, job.ts, params.generate_id)
+    response, _ = engine.execute(job.query, root, params.budget)
+    if len(response.data) > RESULT_BYTES_MAX:
+        raise InvalidRequest(
+            f"The result has {len(response.data) >> 20} MiB, and the limit is "
+            f"{RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."
+        )
+    return JobResult(response)
