@@ -15,7 +15,7 @@ from typing import Self
 
 EVERY_S = 5.0
 MIB = 1024 * 1024
-LogEvent = Callable[..., None]  # (event, **fields), like `server.process.log.Logger.line`
+LogEvent = Callable[..., None]  # (event, **fields), like `server.process.log.Logger.event`
 
 
 class Progress:

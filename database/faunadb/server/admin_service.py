@@ -22,7 +22,7 @@ from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
 from faunadb.server.metrics import render_metrics
 from faunadb.server.root_secrets import RootSecrets
-from faunadb.server.storage.wal_stream import open_log_stream
+from faunadb.server.storage.wal_stream import open_wal_stream
 
 
 class AdminService(MemberAdmin):
@@ -128,7 +128,7 @@ class AdminService(MemberAdmin):
 
     async def log(self, start: int) -> LogStream:
         """Stream the committed log from index `start`. Raises `AdminError`."""
-        return await open_log_stream(self.node, self._context.opener.files, start)
+        return await open_wal_stream(self.node, self._context.opener.files, start)
 
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""

@@ -21,10 +21,11 @@ from faunadb.disk.crash_marker import enable_crash_marker
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import Message
 from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.database import MemberDatabase
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.process.log import Logger
-from faunadb.server.runtime import MemberDatabase, RunningMember
+from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import Address, MemberSettings, Tuning
 
 # fixed, so that the directory can be moved

@@ -34,11 +34,13 @@ from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener, describe
 from faunadb.server.context import MemberContext
+from faunadb.server.database import MemberDatabase
 from faunadb.server.drainer import Drainer
+from faunadb.server.monitoring.watchers import log_disk_changes, log_raft_changes, log_stalls
 from faunadb.server.peer_inbox import PeerInbox
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
-from faunadb.server.process.log import Logger, log_disk_changes, log_raft_changes, log_stalls
+from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import (
     configure_malloc,
     encrypted_connections_max,
@@ -46,7 +48,7 @@ from faunadb.server.process.memory import (
     unsent_bytes_max,
 )
 from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets, read_root_secrets
-from faunadb.server.runtime import MemberDatabase, RunningMember
+from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.snapshot_transport import IncomingSnapshots
 

@@ -13,7 +13,7 @@ from faunadb.ports import Files
 from faunadb.raft.events import LogRead, ReadLog
 
 
-class LogReaderThread:
+class WalReaderThread:
     """The server's implementation of `ports.StoredLog`.
 
     `call_soon_threadsafe` is the event loop's method, and `act` runs a callback in the member's

@@ -23,7 +23,7 @@ BATCH_ENTRIES_MAX = 500  # takes about 1 ms to encode
 BATCH_BYTES_MAX = 256 * 1024
 
 
-async def open_log_stream(node: MemberDriver | None, files: Files, start: int) -> LogStream:
+async def open_wal_stream(node: MemberDriver | None, files: Files, start: int) -> LogStream:
     """Stream the committed entries from index `start`.
 
     Raises `AdminError` if the member has not joined a cluster or the entry has been compacted.

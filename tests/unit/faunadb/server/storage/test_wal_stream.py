@@ -14,7 +14,7 @@ from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, HardState, Index, Mem
 from faunadb.raft.events import Applied, LogCompacted, Tick
 from faunadb.raft.records import decode_records
 from faunadb.raft.state import CoreConfig, Restored
-from faunadb.server.storage.wal_stream import open_log_stream
+from faunadb.server.storage.wal_stream import open_wal_stream
 from faunadb_sim.disk import SimDisk
 from support.disk.member import CONFIGURATION, Storage
 
@@ -61,7 +61,7 @@ def member(storage: Storage, *, compacted: int, commit: int = 60) -> MemberDrive
 
 
 async def streamed_entries(node: MemberDriver, storage: Storage, start: int) -> list[Entry]:
-    stream = await open_log_stream(node, storage.disk, start)
+    stream = await open_wal_stream(node, storage.disk, start)
     assert (1, storage.identity().incarnation_salt.hex()) == (
         stream.incarnation,
         stream.incarnation_salt,
@@ -99,7 +99,7 @@ async def test_compacted_entries_give_log_gone(storage: Storage) -> None:
     storage.compact_log()
     node = member(storage, compacted=55)
     with pytest.raises(AdminError) as caught:
-        await open_log_stream(node, storage.disk, 1)
+        await open_wal_stream(node, storage.disk, 1)
     first = caught.value.first
     assert ("log_gone", True) == (caught.value.code, first is not None and 1 < first <= 41)
     assert first is not None
@@ -107,10 +107,10 @@ async def test_compacted_entries_give_log_gone(storage: Storage) -> None:
     for name in storage.disk.list("wal"):
         storage.disk.remove(f"wal/{name}")
     with pytest.raises(AdminError) as caught:
-        await open_log_stream(node, storage.disk, 50)
+        await open_wal_stream(node, storage.disk, 50)
     assert 56 == caught.value.first
 
 
 async def test_member_that_has_not_joined_has_no_log(storage: Storage) -> None:
     with pytest.raises(AdminError, match="the data directory is empty"):
-        await open_log_stream(None, storage.disk, 1)
+        await open_wal_stream(None, storage.disk, 1)

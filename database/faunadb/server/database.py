@@ -1,0 +1,133 @@
+"""The adapter through which the client API calls a running member.
+
+Note: every call that changes the member must go through the driver's `act` method, which runs one
+event at a time.
+"""
+
+import math
+import time
+from collections.abc import Callable
+from functools import partial
+
+from faunadb.api.query_statistics import QueryStatistics
+from faunadb.errors import TooManyPending
+from faunadb.net.tls import with_port
+from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
+from faunadb.node.driver import MemberDriver
+from faunadb.node.requests import Caller, Cancel, Query, Reply
+from faunadb.node.state.subscriptions import Subscriber
+from faunadb.node.tenants.tenant import UNVERIFIED, TenantPath
+from faunadb.server.monitoring.cluster_status import StatusCollector
+from faunadb.server.monitoring.slow_queries import SlowQueryLog
+from faunadb.server.runtime import RunningMember
+from faunadb.store.history.changes import KeyRange
+
+
+class MemberDatabase:
+    """The implementation of `api.ports.Database`. `running` is None until the member starts."""
+
+    def __init__(self, scheme: str, client_port: int) -> None:
+        self._scheme, self._client_port = scheme, client_port
+        self.running: RunningMember | None = None
+        self.collector: StatusCollector | None = None
+
+    def attach(self, running: RunningMember, queries: QueryStatistics) -> None:
+        """Start serving from `running`. `queries` are the statistics of the client port."""
+        self.running = running
+        self.collector = StatusCollector(running.node.member, running.peers, running.files, queries)
+        queries.slow_s = running.settings.tuning.slow_query_ms / 1000 or math.inf
+        log = SlowQueryLog(running.logger.slow_query, running.database_of, time.monotonic)
+        queries.on_slow = log.add
+
+    @property
+    def node(self) -> MemberDriver | None:
+        return self.running.node if self.running is not None else None
+
+    def submit(self, query: Query, reply: Reply) -> Cancel | None:
+        if self.running is None:
+            reply(
+                TooManyPending(
+                    "This member has not joined a cluster yet. Retry, or use another member.",
+                    retry_after_s=1,
+                )
+            )
+            return None
+        return self.running.node.submit(query, reply)
+
+    def accepts(self, caller: Caller) -> bool:
+        results: list[bool] = []
+        if (node := self.node) is not None:
+            node.act(
+                lambda: results.append(
+                    node.member.callers.accepts(caller, node.member.leadership.now_us())
+                )
+            )
+        return any(results)
+
+    def tenant(self, caller: Caller) -> TenantPath:
+        running = self.running
+        found = running and running.node.act(running.node.member.callers.tenant_of, caller)
+        return (found or UNVERIFIED).path
+
+    def read_here(self, query: Query, reply: Reply) -> Cancel | None:
+        running = self.running
+        assert running is not None, "a stream is opened by a query, which needs a running member"
+        cancel = running.node.act(running.node.member.reads.read_here, query, reply)
+        return cancel and partial(running.node.act, cancel)
+
+    def applied_ts(self) -> int:
+        return self.running.state.last_ts if self.running is not None else 0
+
+    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
+        assert self.running is not None, (
+            "a stream is opened by a query, which needs a running member"
+        )
+        self.running.state.subscriptions.add(key_range, subscriber)
+
+    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
+        if self.running is not None:
+            self.running.state.subscriptions.remove(key_range, subscriber)
+
+    def members(self) -> ClientCluster | None:
+        """Return the members for client discovery, assuming that all use the same client port."""
+        running = self.running
+        configuration = running.state.configuration if running is not None else None
+        if running is None or configuration is None:
+            return None
+        leader = running.node.member.leadership.leader_id
+        members = tuple(
+            ClientMember(
+                id=peer.id,
+                name=peer.name,
+                endpoint=f"{self._scheme}://{with_port(peer.name, self._client_port)}",
+                role="voter" if configuration.is_voter(peer.id) else "learner",
+                leader=peer.id == leader,
+            )
+            for peer in configuration.all_peers()
+        )
+        voters, member = len(configuration.voters), running.node.member
+        cluster_id = member.identity.cluster_id.hex()
+        return ClientCluster(
+            cluster_id, voters, len(members) - voters, members, member.leadership.now_us()
+        )
+
+    def is_root_admin_key(self, caller: Caller) -> bool:
+        if (running := self.running) is None:
+            return False
+        now_us = running.node.member.leadership.now_us()
+        return bool(running.node.act(running.node.member.callers.is_root_admin_key, caller, now_us))
+
+    def status(self, done: Callable[[ClusterStatus | None], None]) -> None:
+        if self.collector is None:
+            done(None)
+        else:
+            self.collector.collect(done)
+
+    def ping(self, scope: str) -> bool:
+        if scope == "node":
+            return True
+        if self.node is None:
+            return False
+        if scope == "read":
+            return self.node.member.core.commit > 0
+        return bool(self.node.member.leadership.leader_id)
