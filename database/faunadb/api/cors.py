@@ -13,8 +13,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from faunadb.api.endpoints.streams import StreamingResponse
-from faunadb.api.responses import Headers, Response, protocol_error
+from faunadb.api.responses import Headers, Response, StreamingResponse, protocol_error
 
 ALLOWED_HEADERS = (
     "accept-encoding", "authorization", "content-type", "x-driver-env", "x-faunadb-api-version",

@@ -1,10 +1,12 @@
-"""Conversion of query outcomes and errors to HTTP responses in Fauna's JSON format.
+"""The HTTP response types, and the conversion of outcomes and errors to Fauna's JSON format.
 
 The response to an evaluated query includes `txn_ts`, `stats` and `summary`. A protocol error, where
 the request never reached the query engine, includes only `error` and any query tags.
 """
 
+from collections.abc import Callable
 from math import ceil
+from typing import Protocol
 
 import msgspec
 
@@ -45,6 +47,59 @@ class Response(msgspec.Struct, frozen=True):
     close: bool = False  # close the connection after sending
     # Delay sending, so that a client looping on invalid requests cannot starve the others.
     throttled: bool = False
+
+
+class Sink(Protocol):
+    """The output of one stream, independent of the HTTP version."""
+
+    @property
+    def full(self) -> bool:
+        """Whether the client is behind. `StreamProducer.drained` is called when it catches up."""
+        ...
+
+    def write(self, data: bytes) -> None: ...
+
+    def end(self) -> None:
+        """End the response normally."""
+        ...
+
+    def abort(self) -> None:
+        """Abort the response, so that the client sees an interruption."""
+        ...
+
+
+class StreamProducer(Protocol):
+    """The callbacks from a connection to the stream whose response it carries."""
+
+    @property
+    def id(self) -> str: ...
+
+    def begin(self, sink: Sink) -> None:
+        """Start writing to `sink`. The response headers have been sent."""
+        ...
+
+    def drained(self) -> None:
+        """Resume writing, because the client has read the pending output."""
+        ...
+
+    def lost(self) -> None:
+        """Release the stream, because the client has disconnected."""
+        ...
+
+
+class StreamingResponse(msgspec.Struct, frozen=True):
+    """An open-ended response. The connection sends the headers and then calls `stream.begin`."""
+
+    stream: StreamProducer
+    status: int = 200
+    more_headers: Headers = ()
+
+    @property
+    def headers(self) -> Headers:
+        return (JSON_TYPE, ("x-fauna-stream-id", self.stream.id), *self.more_headers)
+
+
+Respond = Callable[[Response | StreamingResponse], None]
 
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:

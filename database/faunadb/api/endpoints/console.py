@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from faunadb.api.request import Request
 from faunadb.api.responses import Headers, Response, protocol_error
 
 ROOT = "/console"
@@ -70,15 +71,14 @@ class _File:
         return self.compressed if accepts_gzip else self.plain
 
 
-def is_console_path(path: str) -> bool:
-    return path.startswith(ROOT) and path[len(ROOT) : len(ROOT) + 1] in ("", "/")
-
-
 class Console:
-    """Answers the requests for which `is_console_path` is true. The first one loads the files."""
+    """Answers the requests for `ROOT` and the paths under it. The first one loads the files."""
 
     def __init__(self, *, is_enabled: bool, folder: Path = FOLDER) -> None:
         self._is_enabled, self._folder = is_enabled, folder
+
+    def handle(self, request: Request) -> Response:
+        return self.response(request.method, request.path, request.headers)
 
     def response(self, method: str, path: str, headers: dict[str, str]) -> Response:
         if not self._is_enabled:

@@ -7,18 +7,31 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.responses import JSON, JSON_TYPE, Headers, Response
+from faunadb.api.ports import Database
+from faunadb.api.request import Request
+from faunadb.api.responses import JSON, JSON_TYPE, Headers, Respond, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import Caller, Outcome, Query
 
-ENVIRONMENT_REQUEST = SchemaRequest("environment")
+_REQUEST = SchemaRequest("environment")
 _encode = msgspec.json.Encoder().encode
 
 
+class EnvironmentEndpoint:
+    """Returns the names and types in the caller's database."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    def handle(self, _request: Request, caller: Caller, respond: Respond) -> None:
+        query = Query(b"", caller=caller, schema=_REQUEST)
+        self._database.submit(query, lambda outcome: respond(environment_response(outcome)))
+
+
 def environment_response(outcome: Outcome) -> Response:
-    """Convert the outcome of `ENVIRONMENT_REQUEST` to an HTTP response."""
+    """Convert an outcome to an HTTP response."""
     match outcome:
         case Unauthorized() | QueryResponse(http_status=HTTPStatus.UNAUTHORIZED):
             text = "Invalid token, unable to authenticate request"

@@ -1,4 +1,4 @@
-"""Request parsing and responses for the endpoints that `faunadb export` uses.
+"""The endpoints that `faunadb export` uses.
 
     POST /export/1/start    fixes a snapshot, and returns its schema and its collections
     POST /export/1/page     returns documents of one collection as JSON Lines
@@ -11,16 +11,53 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.ports import Audit
-from faunadb.api.responses import Response, error_response
+from faunadb.api.auth.header import verify_caller
+from faunadb.api.headers import TIMEOUT_MS_DEFAULT
+from faunadb.api.ports import Audit, Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, error_response, protocol_error, query_response
 from faunadb.errors import FaunaError, InvalidRequest, Unauthorized
 from faunadb.fql.wire.exports import ExportDetails, ExportRequest
-from faunadb.node.requests import Outcome
+from faunadb.fql.wire.tagged import Format
+from faunadb.node.requests import Caller, Outcome, Query
 
 START_PATH, PAGE_PATH = "/export/1/start", "/export/1/page"
 AFTER_HEADER = "x-export-after"
 _BODY_BYTES_MAX = 1024
 _LINES_TYPE = ("content-type", "application/x-ndjson")
+_UNSUPPORTED = protocol_error(
+    400,
+    "disabled_feature",
+    "This server does not write exports itself. Run `faunadb export DESTINATION`, which writes a "
+    "database to a folder or an object store.",
+)
+
+
+class ExportEndpoints:
+    """Handles the two export endpoints, and refuses Fauna's own."""
+
+    def __init__(
+        self, database: Database, responses: "ExportResponses", timeout_ms_max: int
+    ) -> None:
+        self._database, self._responses = database, responses
+        self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        export = parse_export_request(request.path, request.body)
+        query = Query(
+            b"", caller=caller, timeout_ms=self._timeout_ms, source=request.source, export=export
+        )
+        request.cancel = self._database.submit(
+            query, lambda outcome: respond(self._responses.response(export, outcome))
+        )
+
+    def refuse(self, _request: Request, caller: Caller, respond: Respond) -> None:
+        """Respond with `disabled_feature` if the secret is valid, and with its error otherwise."""
+
+        def on_verified(failure: Outcome | None) -> None:
+            respond(_UNSUPPORTED if failure is None else query_response(failure, Format.TAGGED, ""))
+
+        verify_caller(self._database, caller, on_verified)
 
 
 def parse_export_request(path: str, body: bytes) -> ExportRequest:

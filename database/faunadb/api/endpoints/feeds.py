@@ -1,4 +1,4 @@
-"""Request parsing for `/feed/1` and `/stream/1`, and responses for `/feed/1`.
+"""The `/feed/1` endpoint, and the request parsing that it shares with `/stream/1`.
 
 The error messages match those of Fauna v10, where they end with a period for feeds but not for
 streams.
@@ -8,8 +8,11 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.headers import Options
-from faunadb.api.responses import Response, error_response
+from faunadb.api.auth.failures import FailedAuthentications
+from faunadb.api.headers import Options, read_feed_options
+from faunadb.api.ports import Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, error_response
 from faunadb.errors import FaunaError, InvalidRequest, Malformed, Unauthorized
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
@@ -25,6 +28,25 @@ class _Body(msgspec.Struct):
     page_size: int = PAGE_SIZE
     start_ts: int | None = None
     cursor: str | None = None
+
+
+class FeedEndpoint:
+    """Returns one page of the events of an event source."""
+
+    def __init__(self, database: Database, failures: FailedAuthentications) -> None:
+        self._database, self._failures = database, failures
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        query = feed_query(request.body, read_feed_options(request.headers), caller)
+        source = request.source
+
+        def reply(outcome: Outcome) -> None:
+            if isinstance(outcome, QueryResponse) and outcome.password_checks:
+                self._failures.throttle(outcome, source, lambda o: respond(feed_response(o)))
+            else:
+                respond(feed_response(outcome))
+
+        request.cancel = self._database.submit(query, reply)
 
 
 def feed_query(body: bytes, options: Options, caller: Caller) -> Query:

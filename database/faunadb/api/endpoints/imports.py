@@ -1,11 +1,14 @@
-"""The responses of `/import/1`. Its requests are evaluated by `fql/importing/`."""
+"""The `/import/1` endpoint. Its requests are evaluated by `fql/importing/`."""
 
 import msgspec
 
-from faunadb.api.responses import Response, query_response
+from faunadb.api.headers import TIMEOUT_MS_DEFAULT
+from faunadb.api.ports import Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, query_response
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import Caller, Outcome, Query
 
 
 class _Counts(msgspec.Struct):
@@ -18,13 +21,26 @@ class _Counts(msgspec.Struct):
     rejects: dict[int, msgspec.Raw] = {}
 
 
-class ImportResponses:
-    """Builds the responses, and counts the records that they report in `totals`, by outcome."""
+class ImportEndpoint:
+    """Submits each batch of an import, and counts its records in `totals`, by outcome."""
 
-    def __init__(self) -> None:
+    def __init__(self, database: Database, timeout_ms_max: int) -> None:
+        self._database, self._timeout_ms = database, min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
         self.totals = dict.fromkeys(("imported", "skipped", "expired", "rejected"), 0)
 
-    def response(self, outcome: Outcome) -> Response:
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        query = Query(
+            request.body,
+            caller=caller,
+            timeout_ms=self._timeout_ms,
+            source=request.source,
+            is_import=True,
+        )
+        request.cancel = self._database.submit(
+            query, lambda outcome: respond(self._response(outcome))
+        )
+
+    def _response(self, outcome: Outcome) -> Response:
         """Return the result as the whole body, or an error in the format of `/query/1`."""
         if not isinstance(outcome, QueryResponse) or outcome.http_status >= 300:
             return query_response(outcome, Format.SIMPLE, "")

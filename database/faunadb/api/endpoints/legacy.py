@@ -12,11 +12,13 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.responses import Response, error_headers
+from faunadb.api.ports import Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, error_headers
 from faunadb.errors import FaunaError, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_nanos
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import Caller, Outcome, Query
 
 _PROBE = re.compile(rb'\s*\{\s*"now"\s*:\s*null\s*\}\s*')
 _PROBE_BYTES_MAX = 64
@@ -53,6 +55,17 @@ UNSUPPORTED_RESPONSES = {  # by method and path
     ("POST", "/graphql"): _GRAPHQL_UNSUPPORTED,
     ("POST", "/import"): Response(HTTPStatus.BAD_REQUEST.value, _GRAPHQL_ERRORS, throttled=True),
 }
+
+
+class ProbeEndpoint:
+    """Answers the requests for which `is_probe` is true."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        query = Query(b'{"query":"null"}', caller=caller)
+        request.cancel = self._database.submit(query, lambda each: respond(probe_response(each)))
 
 
 def is_probe(method: str, path: str, body: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Request parsing and responses for the schema endpoints under `/schema/1/`.
+"""The schema endpoints under `/schema/1/`.
 
     GET  files, files/{name}, staged/status
     POST update, validate, diff, staged/commit, staged/abandon
@@ -18,12 +18,14 @@ from urllib.parse import parse_qs, unquote
 import msgspec
 
 from faunadb.api.endpoints.ansi import colored
-from faunadb.api.responses import Response, error_headers
+from faunadb.api.ports import Database
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, error_headers
 from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.schema_api.items import KINDS
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import Caller, Outcome, Query
 
 PREFIX = "/schema/1/"
 PARTS_MAX = 1100  # slightly above the limit on schema files
@@ -48,6 +50,29 @@ class SchemaRequestError(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
+
+
+class SchemaEndpoints:
+    """Handles every path under `PREFIX`. `parse_schema_request` checks the path and the method."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        try:
+            schema_request = parse_schema_request(
+                request.method, request.path, request.query_string, request.headers, request.body
+            )
+        except SchemaRequestError as error:
+            respond(schema_error_response(error))
+            return
+        query = Query(b"", caller=caller, schema=schema_request, source=request.source)
+        colors = wants_colors(request.query_string)
+
+        def reply(outcome: Outcome) -> None:
+            respond(schema_response(schema_request, outcome, colors=colors))
+
+        request.cancel = self._database.submit(query, reply)
 
 
 def parse_schema_request(

@@ -20,22 +20,25 @@ import asyncio
 import secrets
 import struct
 from collections.abc import Callable, Sequence
+from functools import partial
 from http import HTTPStatus
 from itertools import starmap
 from time import monotonic
-from typing import Protocol
 
 import msgspec
 
-from faunadb.api.endpoints.feeds import feed_response
+from faunadb.api.auth.header import Authenticator
+from faunadb.api.endpoints.feeds import feed_response, stream_query
+from faunadb.api.headers import Options
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
-from faunadb.api.responses import JSON_TYPE, Headers, Response, error_response
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, Sink, StreamingResponse, error_response
 from faunadb.cache import SizedCache
 from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Cancel, OpenedStream, Outcome, Query
+from faunadb.node.requests import Caller, Cancel, OpenedStream, Outcome, Query
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
@@ -63,48 +66,24 @@ _encode = msgspec.json.Encoder().encode
 _CHANGE = struct.Struct("<3Q")  # a queued `Change`
 
 
-class Sink(Protocol):
-    """The output of one stream, independent of the HTTP version."""
-
-    @property
-    def full(self) -> bool:
-        """Whether the client is behind. `StreamProducer.drained` is called when it catches up."""
-        ...
-
-    def write(self, data: bytes) -> None: ...
-
-    def end(self) -> None:
-        """End the response normally."""
-        ...
-
-    def abort(self) -> None:
-        """Abort the response, so that the client sees an interruption."""
-        ...
-
-
-class StreamProducer(Protocol):
-    """The callbacks from a connection to the stream whose response it carries."""
-
-    @property
-    def id(self) -> str: ...
-
-    def begin(self, sink: Sink) -> None:
-        """Start writing to `sink`. The response headers have been sent."""
-        ...
-
-    def drained(self) -> None:
-        """Resume writing, because the client has read the pending output."""
-        ...
-
-    def lost(self) -> None:
-        """Release the stream, because the client has disconnected."""
-        ...
-
-
 class _Page(msgspec.Struct):
     events: list[msgspec.Raw]
     cursor: str
     has_next: bool
+
+
+class StreamEndpoint:
+    """Opens a stream, which ends if the root secret of its request is revoked."""
+
+    def __init__(self, streams: "Streams", authenticator: Authenticator) -> None:
+        self._streams, self._authenticator = streams, authenticator
+
+    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+        query = stream_query(request.body, Options(), caller)
+        is_revoked = partial(
+            self._authenticator.is_revoked, caller, request.headers.get("authorization")
+        )
+        self._streams.start(query, respond, is_revoked)
 
 
 class Streams:
@@ -128,12 +107,7 @@ class Streams:
     def count(self) -> int:
         return len(self._open)
 
-    def start(
-        self,
-        query: Query,
-        respond: "Callable[[Response | StreamingResponse], None]",
-        is_revoked: Callable[[], bool],
-    ) -> None:
+    def start(self, query: Query, respond: Respond, is_revoked: Callable[[], bool]) -> None:
         """Open the event source of `query`, and respond with a stream or an error.
 
         The stream ends when `is_revoked` returns true, which `wake_all` makes it check.
@@ -169,7 +143,7 @@ class Streams:
         self.database.submit(query, on_opened)
 
     @staticmethod
-    def rejection(error: FaunaError) -> "Response | StreamingResponse":
+    def rejection(error: FaunaError) -> Response | StreamingResponse:
         """Return the response to a request whose stream was not opened because of `error`."""
         if isinstance(error, TooManyPending):
             return StreamingResponse(_AbortedStream())
@@ -459,15 +433,3 @@ class _AbortedStream:
 
     def lost(self) -> None:
         """Do nothing, as there is nothing to release."""
-
-
-class StreamingResponse(msgspec.Struct, frozen=True):
-    """An open-ended response. The connection sends the headers and then calls `stream.begin`."""
-
-    stream: StreamProducer
-    status: int = 200
-    more_headers: Headers = ()
-
-    @property
-    def headers(self) -> Headers:
-        return (JSON_TYPE, ("x-fauna-stream-id", self.stream.id), *self.more_headers)

@@ -22,9 +22,14 @@ from functools import lru_cache, partial
 
 import httptools
 
-from faunadb.api.endpoints.streams import StreamingResponse, StreamProducer
-from faunadb.api.responses import Headers, Response, channel_error
-from faunadb.api.routes import Request
+from faunadb.api.request import Request
+from faunadb.api.responses import (
+    Headers,
+    Response,
+    StreamingResponse,
+    StreamProducer,
+    channel_error,
+)
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.known_heads import Shape

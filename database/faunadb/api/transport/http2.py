@@ -26,9 +26,8 @@ import msgspec
 import ngh2
 from ngh2 import ErrorCode, Setting
 
-from faunadb.api.endpoints.streams import StreamingResponse, StreamProducer
-from faunadb.api.responses import Headers, Response
-from faunadb.api.routes import Request
+from faunadb.api.request import Request
+from faunadb.api.responses import Headers, Response, StreamingResponse, StreamProducer
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState

@@ -12,7 +12,7 @@ import re
 
 import msgspec
 
-from faunadb.api.routes import Request
+from faunadb.api.request import Request
 
 SHAPES_MAX = 256
 _EXPANSION_MAX = 9  # a header line has at least 4 bytes, and counts as at most 36 for the limit

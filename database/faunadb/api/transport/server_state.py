@@ -8,10 +8,11 @@ import asyncio
 from collections.abc import Callable
 from functools import lru_cache
 
-from faunadb.api.endpoints.streams import StreamingResponse, Streams
+from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.responses import Response, error_response
-from faunadb.api.routes import Request, Respond, Routes
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response, StreamingResponse, error_response
+from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.api.transport.known_heads import KnownHeads
 from faunadb.errors import RequestTooLarge, TooManyPending

@@ -8,8 +8,8 @@ is verified, and a request with an invalid secret is answered without the rest o
 from collections.abc import Callable
 from functools import partial
 
+from faunadb.api.request import Request
 from faunadb.api.responses import Response
-from faunadb.api.routes import Request
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError

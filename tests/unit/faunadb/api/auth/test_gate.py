@@ -11,7 +11,8 @@ from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import KeySets
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.routes import Request, Routes
+from faunadb.api.request import Request
+from faunadb.api.routes import Routes
 from faunadb.errors import TooManyPending, Unauthorized
 from faunadb.fql.auth.access_providers import AUDIENCE, global_id
 from faunadb.node.requests import Caller

@@ -12,7 +12,8 @@ from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
-from faunadb.api.routes import Request, Routes
+from faunadb.api.request import Request
+from faunadb.api.routes import Routes
 from faunadb.errors import FaunaError, KeysUnreachable, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller

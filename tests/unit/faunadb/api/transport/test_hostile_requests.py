@@ -66,8 +66,8 @@ def test_attempt_that_cannot_be_forwarded_is_rejected(digits: int) -> None:
     ("broken", "request_bytes"),
     [
         ("faunadb.api.auth.jwt.parse_token", jwt_request(b"{}")),
-        ("faunadb.api.routes.read_options", http1_query()),
-        ("faunadb.api.routes.read_options", http1_head(0, "fn" + "A" * 38)),
+        ("faunadb.api.endpoints.query.read_options", http1_query()),
+        ("faunadb.api.endpoints.query.read_options", http1_head(0, "fn" + "A" * 38)),
     ],
     ids=["authentication", "route", "route after a probe"],
 )

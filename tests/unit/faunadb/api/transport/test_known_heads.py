@@ -7,8 +7,8 @@ import re
 
 import pytest
 
-from faunadb.api.responses import Response
-from faunadb.api.routes import Request, Respond
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response
 from faunadb.api.transport import http1, known_heads
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.server import HttpServer

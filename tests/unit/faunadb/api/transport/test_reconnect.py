@@ -9,8 +9,8 @@ import hyperframe.frame
 import pytest
 
 from faunadb.api.limits import Limits
-from faunadb.api.responses import Response
-from faunadb.api.routes import Request, Respond
+from faunadb.api.request import Request
+from faunadb.api.responses import Respond, Response
 from faunadb.api.transport import http2
 from faunadb.api.transport.server_state import ServerState
 
