@@ -3,8 +3,8 @@
     serve, dev                 run a member                main.py, serve_options.py
     dev --members, --demo      run a local cluster         dev_cluster.py, demo/
     init, status, member, ...  call the admin API          main.py, admin.py
-    backup, restore, ...       manage backups              backup_commands.py, backup.py
-    archive                    archive the log             backup_commands.py, archive.py
+    backup, restore, ...       manage backups              backup/
+    archive                    archive the log             backup/
     export                     export a database           export/
     import                     load exported data          importer/
     shell                      run queries                 shell/, connection.py

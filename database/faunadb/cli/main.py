@@ -12,7 +12,7 @@ import click
 import uvloop
 
 from faunadb.cli.admin import call, endpoint_options, leader_status, print_json
-from faunadb.cli.backup_commands import BACKUP_COMMANDS
+from faunadb.cli.backup.commands import BACKUP_COMMANDS
 from faunadb.cli.compact import compact
 from faunadb.cli.export.command import export
 from faunadb.cli.importer.command import import_

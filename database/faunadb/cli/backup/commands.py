@@ -1,4 +1,4 @@
-"""Options and help texts of the backup commands, which `backup.py` and `archive.py` implement."""
+"""Options and help texts of the backup commands, which `run.py` and `archive.py` implement."""
 
 from pathlib import Path
 from typing import Any
@@ -118,7 +118,7 @@ def _scratch_dir_option(command: Any) -> Any:
 )
 def backup(**options: Any) -> None:
     """Back up a running cluster to an object store."""
-    from faunadb.cli.backup import run_backup  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.run import run_backup  # noqa: PLC0415 - keeps --help fast
 
     run_backup(options)
 
@@ -136,7 +136,7 @@ def backup(**options: Any) -> None:
 )
 def verify(**options: Any) -> None:
     """Verify a backup against its manifest."""
-    from faunadb.cli.backup import run_verify  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.run import run_verify  # noqa: PLC0415 - keeps --help fast
 
     run_verify(options)
 
@@ -237,7 +237,7 @@ def restore(**options: Any) -> None:
     the other members, and then run `faunadb enable-writes`. If the command is repeated, it restores
     the point that its first attempt selected.
     """
-    from faunadb.cli.backup import run_restore  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.run import run_restore  # noqa: PLC0415 - keeps --help fast
 
     run_restore(options)
 
@@ -258,7 +258,7 @@ def list_backups(**options: Any) -> None:
 
     With a name, lists only that cluster. No cluster has to be running, and no key is needed.
     """
-    from faunadb.cli.backup import run_list_backups  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.run import run_list_backups  # noqa: PLC0415 - keeps --help fast
 
     run_list_backups(options)
 
@@ -272,7 +272,7 @@ def delete_backup(**options: Any) -> None:
 
     Incomplete backups can be deleted too. The command is safe to repeat.
     """
-    from faunadb.cli.backup import run_delete_backup  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.run import run_delete_backup  # noqa: PLC0415 - keeps --help fast
 
     run_delete_backup(options)
 
@@ -321,7 +321,7 @@ def archive(**options: Any) -> None:
     The archive enables point-in-time recovery. The command runs until it receives SIGTERM or
     SIGINT.
     """
-    from faunadb.cli.archive import run_archive  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup.archive import run_archive  # noqa: PLC0415 - keeps --help fast
 
     run_archive(options)
 

@@ -50,7 +50,7 @@ from faunadb.backup.restore import (
 )
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
-from faunadb.cli.catalog_output import catalog_json, catalog_lines
+from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
