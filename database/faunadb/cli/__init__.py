@@ -1,16 +1,15 @@
 """The `faunadb` command-line tool, which parses arguments and starts the other packages.
 
-    serve, dev                 run a member                main.py, serve_options.py
-    dev --members, --demo      run a local cluster         dev_cluster.py, demo/
-    init, status, member, ...  call the admin API          main.py, admin.py
-    backup, restore, ...       manage backups              backup/
-    archive                    archive the log             backup/
+    serve                      run a member                serve.py
+    dev, dev-ca                run a local database        dev.py, dev_cluster.py, dev_ca.py, demo/
+    init, status, member, ...  call the admin API          admin.py, compact.py
+    inspect                    describe a data directory   admin.py, inspect_data.py
+    backup, restore, archive   manage backups              backup/
     export                     export a database           export/
     import                     load exported data          importer/
     shell                      run queries                 shell/, connection.py
-    inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
-The exit codes are defined in `server/process/exit_codes.py`.
+`main.py` collects the commands. The exit codes are defined in `server/process/exit_codes.py`.
 
 Note: the kernel discards a signal that PID 1 does not handle. In a container, SIGTERM therefore
 gets its default effect here, before the slow imports. A command may install its own handler later.

@@ -1,7 +1,7 @@
-"""The admin API client behind `faunadb status`, `faunadb member` and the related commands.
+"""The commands that administer a cluster, such as `faunadb status` and `faunadb member`.
 
-The commands call the endpoints of `docs/reference/admin-api.md` over mutual TLS and print the JSON
-response. A request that needs the leader can be sent to any member. The client follows a
+All but `inspect` call the endpoints of `docs/reference/admin-api.md` over mutual TLS and print the
+JSON response. A request that needs the leader can be sent to any member. `call` follows a
 `not_leader` response to the leader's host, using the same port.
 """
 
@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 
 import click
 
+from faunadb.cli.program import run_program
 from faunadb.net.tls import client_context, with_port
-from faunadb.server.process.exit_codes import IO_ERROR, fail
+from faunadb.server.process.exit_codes import IO_ERROR, fail, finish
 
 TIMEOUT_S = 15.0
 REDIRECTS_MAX = 3  # more redirects mean that the members disagree about the leader
@@ -46,6 +47,165 @@ def endpoint_options(command: Any) -> Any:
     )(command)
 
 
+@click.command()
+@endpoint_options
+@click.option("--cluster-id", required=True, help="Cluster ID with which the member was started.")
+@click.option(
+    "--incarnation", required=True, type=int, help="Incarnation with which the member was started."
+)
+def init(cluster_id: str, incarnation: int, **connection: Any) -> None:
+    """Bootstrap a new cluster on an empty member.
+
+    Run this against exactly one member, and add the others with `faunadb member add`.
+    """
+    print_json(call(**connection, path="/cluster/init", body=_body(cluster_id, incarnation)))
+
+
+def _body(cluster_id: str, incarnation: int) -> dict[str, Any]:
+    return {"cluster_id": cluster_id, "incarnation": incarnation}
+
+
+@click.command("enable-writes")
+@endpoint_options
+@click.option(
+    "--voters",
+    required=True,
+    type=int,
+    help="Fail unless the cluster has at least this many voters.",
+)
+def enable_writes(voters: int, **connection: Any) -> None:
+    """Enable client writes.
+
+    Writes are disabled after a bootstrap, restore or recovery. Run this once all voters have been
+    added.
+    """
+    print_json(call(**connection, path="/cluster/open", body={"voters": voters}))
+
+
+@click.command()
+@endpoint_options
+def status(**connection: Any) -> None:
+    """Show a member's status.
+
+    The leader also reports the committed configuration and the progress of each member.
+    """
+    print_json(call(**connection, path="/cluster"))
+
+
+@click.command()
+@endpoint_options
+@click.option(
+    "--to",
+    type=int,
+    default=None,
+    help="ID of the new leader. Defaults to the most up-to-date voter.",
+)
+def transfer_leader(to: int | None, **connection: Any) -> None:
+    """Transfer leadership to another voter."""
+    print_json(call(**connection, path="/cluster/transfer", body={"to": to}))
+
+
+@click.command()
+@endpoint_options
+def confirm_clock(**connection: Any) -> None:
+    """Confirm that the members' wall clocks are right.
+
+    Cluster time follows a forward jump of the clocks only after ten minutes. This command makes it
+    follow at once. That cannot be undone: documents expire and history is removed by the new time.
+    """
+    print_json(call(**connection, path="/cluster/confirm-clock", body={}))
+
+
+@click.group()
+def member() -> None:
+    """Add, promote, remove and replace members."""
+
+
+@member.command("add")
+@endpoint_options
+@click.argument("member_id", type=int)
+@click.argument("name")
+def member_add(member_id: int, name: str, **connection: Any) -> None:
+    """Add a member as a learner.
+
+    MEMBER_ID and NAME are the --member-id and --name with which the member was started.
+    """
+    _change_membership(connection, {"op": "add_learner", "member": {"id": member_id, "name": name}})
+
+
+@member.command("promote")
+@endpoint_options
+@click.argument("member_id", type=int)
+def member_promote(member_id: int, **connection: Any) -> None:
+    """Promote a learner that has caught up to a voter."""
+    _change_membership(
+        connection,
+        {
+            "op": "promote",
+            "member": {"id": member_id, "nonce": _member_nonce(connection, member_id)},
+        },
+    )
+
+
+@member.command("remove")
+@endpoint_options
+@click.argument("member_id", type=int)
+def member_remove(member_id: int, **connection: Any) -> None:
+    """Remove a member. Its ID can never be used again."""
+    _change_membership(connection, {"op": "remove", "member": {"id": member_id}})
+
+
+@member.command("swap")
+@endpoint_options
+@click.argument("learner_id", type=int)
+@click.argument("outgoing_id", type=int)
+def member_swap(learner_id: int, outgoing_id: int, **connection: Any) -> None:
+    """Replace a voter with a learner atomically.
+
+    Promotes LEARNER_ID and removes OUTGOING_ID in one configuration change.
+    """
+    nonce = _member_nonce(connection, learner_id)
+    incoming = {"id": learner_id, "nonce": nonce}
+    _change_membership(connection, {"op": "swap", "member": incoming, "outgoing": outgoing_id})
+
+
+def _change_membership(connection: dict[str, Any], body: dict[str, Any]) -> None:
+    """Request a change that applies only if the configuration is still the current one."""
+    configuration = leader_status(**connection)["configuration"]
+    body["if"] = {key: configuration["id"][key] for key in ("incarnation", "term", "index")}
+    print_json(call(**connection, path="/cluster/membership", body=body))
+
+
+def _member_nonce(connection: dict[str, Any], member_id: int) -> str:
+    nonces = {report["id"]: report["nonce"] for report in leader_status(**connection)["members"]}
+    if not nonces.get(member_id):
+        fail(
+            1,
+            "change_refused",
+            f"member {member_id} has not connected to the leader yet; check that it is "
+            "running and was added, then retry",
+        )
+    return str(nonces[member_id])
+
+
+@click.command()
+@click.argument("data_dir", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option(
+    "--summary",
+    is_flag=True,
+    help="Print only the identity and the last log entry, which are enough to compare directories.",
+)
+def inspect(data_dir: Path, *, summary: bool) -> None:
+    """Describe the data directory of a stopped member.
+
+    Prints the identity, log range, configuration and snapshots as JSON. DATA_DIR is not modified.
+    """
+    from faunadb.cli import inspect_data  # noqa: PLC0415 - keeps --help fast
+
+    describe = inspect_data.summarize_directory if summary else inspect_data.inspect_directory
+    run_program(lambda: (finish if summary else print_json)(describe(data_dir)))
+
+
 def call(
     endpoint: str,
     tls_dir: Path,
@@ -54,12 +214,12 @@ def call(
     body: dict[str, Any] | None = None,
 ) -> Any:
     """Send a GET, or a POST if `body` is given, and return the JSON response. Exit on failure."""
-    status, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
-    if status != 200:
+    code, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
+    if code != 200:
         error_body = response.get("error", {}) if isinstance(response, dict) else {}
         fail(
             1,
-            str(error_body.get("code", status)),
+            str(error_body.get("code", code)),
             str(error_body.get("message", response)),
         )
     return response
@@ -90,14 +250,14 @@ def _call_with_redirects(
 ) -> tuple[int, Any]:
     for _ in range(REDIRECTS_MAX):
         try:
-            status, response = asyncio.run(_request(endpoint + path, tls_dir, server_name, body))
+            code, response = asyncio.run(_request(endpoint + path, tls_dir, server_name, body))
         except OSError as error:
             fail(IO_ERROR, "unreachable", f"cannot reach the admin API at {endpoint}: {error}")
-        leader = response.get("leader") if status == 409 and isinstance(response, dict) else None
+        leader = response.get("leader") if code == 409 and isinstance(response, dict) else None
         if not leader or response["error"]["code"] != "not_leader":
             break
         endpoint, server_name = member_endpoint(endpoint, leader["name"]), None
-    return status, response
+    return code, response
 
 
 def member_endpoint(endpoint: str, name: str) -> str:
@@ -128,3 +288,6 @@ async def _request(
             return http_response.status, json.loads(await http_response.text())
     except aiohttp.ClientError as error:
         raise ConnectionError(str(error)) from error
+
+
+ADMIN_COMMANDS = (init, enable_writes, status, transfer_leader, confirm_clock, member, inspect)

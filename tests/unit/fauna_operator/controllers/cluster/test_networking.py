@@ -16,7 +16,7 @@ from fauna_operator.errors import Refused
 from fauna_operator.model import ClusterIdentity, Desired, MemberResponse
 from fauna_operator.model.containers import container_spec
 from fauna_operator.render import is_up_to_date, member_pod, names, services
-from faunadb.cli.main import serve
+from faunadb.cli.serve import serve
 from support.chart import ROOT
 from support.k8s.fake_cluster import (
     NAME,

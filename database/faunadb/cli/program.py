@@ -1,0 +1,28 @@
+"""The conversion of a command's fatal errors to exit codes."""
+
+import asyncio
+from collections.abc import Callable
+
+from faunadb.errors import Corrupt, Unavailable
+from faunadb.server.process.exit_codes import (
+    IDENTITY_OR_CORRUPTION,
+    IO_ERROR,
+    fail,
+    primary_exception,
+)
+
+
+def run_program(program: Callable[[], None]) -> None:
+    """Run `program`, and turn a fatal error into an exit code and one line of JSON."""
+    error: BaseException | None = None
+    try:
+        program()
+    except* (Corrupt, Unavailable, OSError) as group:
+        error = primary_exception(group)  # exiting here would wrap SystemExit in an exception group
+    except* asyncio.CancelledError:
+        pass
+    if isinstance(error, Corrupt):
+        fail(IDENTITY_OR_CORRUPTION, error.reason, error.detail)
+    if error is not None:
+        reason = "in-use" if isinstance(error, Unavailable) else "io"
+        fail(IO_ERROR, reason, str(error))

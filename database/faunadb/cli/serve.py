@@ -1,0 +1,357 @@
+"""`faunadb serve` and its query workers. `faunadb dev` shares some of the options."""
+
+import os
+import uuid
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+import click
+import uvloop
+
+from faunadb.cli.program import run_program
+from faunadb.raft.entries import MemberId
+from faunadb.server.process.exit_codes import USAGE, fail
+from faunadb.server.process.log import LEVELS, Logger
+from faunadb.server.settings import Address, MemberSettings, RecoverSingle, Tuning
+
+
+class _AddressType(click.ParamType[Address]):
+    name = "host:port"
+
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Address:
+        if isinstance(value, Address):
+            return value
+        try:
+            return Address.parse(str(value))
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+ADDRESS = _AddressType()
+
+
+def _parse_origins(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> list[str]:
+    from faunadb.api.cors import parse_origin  # noqa: PLC0415 - keeps --help fast
+
+    try:
+        return [parse_origin(text) for text in texts]
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+CORS_ORIGIN_OPTION = click.option(
+    "--cors-origin",
+    "cors_origins",
+    multiple=True,
+    metavar="ORIGIN",
+    callback=_parse_origins,
+    help="Origin of web pages that may use the client API, such as https://app.example, or * for "
+    "all. Repeat for each origin.",
+)
+NO_CONSOLE_OPTION = click.option(
+    "--no-console", is_flag=True, help="Do not serve the web console at /console/."
+)
+
+
+def _parse_jwks_allow(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
+    from faunadb.api.auth.destinations import parse_allowed  # noqa: PLC0415 - keeps --help fast
+
+    try:
+        return parse_allowed(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+JWKS_ALLOW_OPTION = click.option(
+    "--jwks-allow",
+    "jwks_allowed",
+    default="",
+    callback=_parse_jwks_allow,
+    metavar="HOST|CIDR,...",
+    help="Host names and networks from which the keys of access providers may be fetched, in "
+    "addition to public addresses.",
+)
+
+
+@click.command()
+@click.option(
+    "--data-dir",
+    required=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Data directory. It is created if it does not exist.",
+)
+@click.option(
+    "--cluster-id",
+    required=True,
+    help="Cluster ID, as 32 hex digits. Generate it once and use it for all members.",
+)
+@click.option(
+    "--incarnation",
+    required=True,
+    type=click.IntRange(min=1),
+    help="Incarnation of the cluster: 1 for a new cluster, higher after each restore or recovery.",
+)
+@click.option(
+    "--member-id",
+    required=True,
+    type=click.IntRange(min=1),
+    help="ID of this member. An ID must never be reused within a cluster.",
+)
+@click.option(
+    "--name",
+    required=True,
+    help="DNS name at which peers reach this member. Append :PORT if the peer port is not 7500.",
+)
+@click.option(
+    "--tls-dir",
+    required=True,
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Directory with this member's ca.crt, tls.crt and tls.key, for the peer and admin ports.",
+)
+@click.option(
+    "--client-tls-dir",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Directory with tls.crt and tls.key for the client API. Without it, the client "
+    "API uses plain HTTP.",
+)
+@click.option(
+    "--root-secret-file",
+    required=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="File that contains the root secret, of at least 16 characters. It must be the same "
+    "on all members. It is reloaded every second. During a rotation, put one secret on each line.",
+)
+@click.option(
+    "--root-secret-set-file",
+    envvar="FAUNADB_ROOT_SECRET_SET_FILE",
+    show_envvar=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="JSON file with root secrets and their expiry times, as the operator writes it. It is "
+    "used in place of --root-secret-file.",
+)
+@CORS_ORIGIN_OPTION
+@NO_CONSOLE_OPTION
+@click.option(
+    "--api-listen",
+    type=ADDRESS,
+    default=":8443",
+    show_default=True,
+    help="Listen address of the client API. An empty host means all IPv4 and IPv6 addresses.",
+)
+@click.option(
+    "--admin-listen",
+    type=ADDRESS,
+    default=":8444",
+    show_default=True,
+    help="Listen address of the admin API, the probes and the metrics.",
+)
+@click.option(
+    "--peer-listen",
+    type=ADDRESS,
+    default=":7500",
+    show_default=True,
+    help="Listen address for other members.",
+)
+@click.option(
+    "--recover-single",
+    is_flag=True,
+    help="Recover from quorum loss by making this member the only voter of a new "
+    "incarnation. Writes that this member has not received are lost.",
+)
+@click.option(
+    "--from-incarnation",
+    type=click.IntRange(min=1),
+    help="With --recover-single: the incarnation that lost its quorum.",
+)
+@click.option(
+    "--to-incarnation",
+    type=click.IntRange(min=1),
+    help="With --recover-single: the new incarnation. Must equal --incarnation.",
+)
+@click.option(
+    "--min-timestamp",
+    type=click.IntRange(min=0),
+    metavar="MICROSECONDS",
+    help="With --recover-single: start transaction timestamps above this value. Use the "
+    "highest ts_ceiling that any lost member reported.",
+)
+@click.option(
+    "--log-format",
+    type=click.Choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    envvar="FAUNADB_LOG_FORMAT",
+    help="Format of the log on standard error.",
+)
+@click.option(
+    "--log-level",
+    type=click.Choice(LEVELS),
+    default="info",
+    show_default=True,
+    help="Least severe level of the events that are logged.",
+)
+@click.option(
+    "--query-timeout",
+    "query_timeout_s",
+    type=click.IntRange(1, 600),
+    default=Tuning.query_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Longest time that a query may take, whatever timeout its client requests.",
+)
+@click.option(
+    "--slow-query-ms",
+    type=click.IntRange(0, 600_000),
+    default=Tuning.slow_query_ms,
+    show_default=True,
+    metavar="MILLISECONDS",
+    help="Log each query that takes at least this long, without its values. 0 turns this off.",
+)
+@click.option(
+    "--idle-timeout",
+    "idle_timeout_s",
+    type=click.IntRange(min=1),
+    default=Tuning.idle_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time after which an idle client connection is closed.",
+)
+@click.option(
+    "--max-connection-age",
+    "max_connection_age_s",
+    type=click.IntRange(min=1),
+    metavar="SECONDS",
+    help="Time after which a client is asked to use a new connection, so that a load balancer can "
+    "move it to a new member. By default there is no limit.",
+)
+@click.option(
+    "--shutdown-delay",
+    "shutdown_delay_s",
+    type=click.IntRange(min=0),
+    default=Tuning.shutdown_delay_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time for which the member keeps serving after SIGTERM, while a load balancer moves "
+    "its clients to other members.",
+)
+@click.option(
+    "--shutdown-timeout",
+    "shutdown_timeout_s",
+    type=click.IntRange(min=0),
+    default=Tuning.shutdown_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time that requests in progress get to finish after the shutdown delay.",
+)
+@click.option(
+    "--query-cache-entries",
+    "query_cache_entries",
+    type=click.IntRange(min=0),
+    default=Tuning.query_cache_entries,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of compiled queries to cache.",
+)
+@click.option(
+    "--change-cache-keys",
+    "change_cache_keys",
+    type=click.IntRange(min=0),
+    default=Tuning.change_cache_keys,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of recently written keys to cache for event feeds and streams.",
+)
+@click.option(
+    "--snapshot-log-mib",
+    "snapshot_log_mib",
+    type=click.IntRange(min=1),
+    default=Tuning.snapshot_log_mib,
+    show_default=True,
+    metavar="MIB",
+    help="Least amount of log after which a snapshot is taken. By default it depends on the "
+    "size of the volume.",
+)
+@JWKS_ALLOW_OPTION
+def serve(**options: Any) -> None:
+    """Run one member of a cluster.
+
+    A member with an empty data directory waits until you run `faunadb init` against it or add it to
+    a cluster with `faunadb member add`.
+    """
+    from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
+
+    settings = _parse_options(options)
+    run_program(lambda: uvloop.run(serve_member(settings)))
+
+
+def _parse_options(options: dict[str, Any]) -> MemberSettings:
+    """Build the member's settings. Exit with the usage error code if an option is invalid."""
+    recovery = _parse_recovery(options)
+    try:
+        cluster_id = uuid.UUID(options["cluster_id"]).bytes
+    except ValueError:
+        fail(USAGE, "usage", f"--cluster-id {options['cluster_id']!r} is not 32 hex digits")
+    return MemberSettings(
+        data_dir=options["data_dir"],
+        cluster_id=cluster_id,
+        incarnation=options["incarnation"],
+        member_id=MemberId(options["member_id"]),
+        name=options["name"],
+        root_secret_file=options["root_secret_set_file"] or options["root_secret_file"],
+        client_listen=options["api_listen"],
+        admin_listen=options["admin_listen"],
+        peer_listen=options["peer_listen"],
+        tls_dir=options["tls_dir"],
+        client_tls_dir=options["client_tls_dir"],
+        pod_uid=os.environ.get("POD_UID"),
+        log_format=options["log_format"],
+        log_level=options["log_level"],
+        tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),
+        recovery=recovery,
+        cors_origins=frozenset(options["cors_origins"]),
+        has_console=not options["no_console"],
+    )
+
+
+def _parse_recovery(options: dict[str, Any]) -> RecoverSingle | None:
+    from_incarnation, to_incarnation = options["from_incarnation"], options["to_incarnation"]
+    min_timestamp_us = options["min_timestamp"]
+    if not options["recover_single"]:
+        if (
+            from_incarnation is not None
+            or to_incarnation is not None
+            or min_timestamp_us is not None
+        ):
+            fail(
+                USAGE,
+                "usage",
+                "--from-incarnation, --to-incarnation and --min-timestamp require --recover-single",
+            )
+        return None
+    if from_incarnation is None or to_incarnation is None or from_incarnation >= to_incarnation:
+        fail(
+            USAGE,
+            "usage",
+            "--recover-single requires --from-incarnation and --to-incarnation, and "
+            "--to-incarnation must be the greater",
+        )
+    if to_incarnation != options["incarnation"]:
+        fail(USAGE, "usage", "--to-incarnation must equal --incarnation")
+    return RecoverSingle(from_incarnation, min_timestamp_us or 0)
+
+
+@click.command(hidden=True)
+@click.argument("data_dir", type=click.Path(path_type=Path))
+@click.argument("incarnation")
+@click.argument("parent", type=int)
+@click.argument("log_format")
+@click.argument("name")
+def worker(data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str) -> None:
+    """Run a query worker. A member starts this command; do not run it by hand."""
+    from faunadb.server.worker_main import run_worker  # noqa: PLC0415 - keeps --help fast
+
+    logger = Logger(log_format, name)
+    run_worker(data_dir, bytes.fromhex(incarnation), parent, logger)
