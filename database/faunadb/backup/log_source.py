@@ -9,9 +9,6 @@ Note: member names in the configuration refer to the peer port. Every discovered
 to use the same admin port as the first configured address.
 """
 
-import asyncio
-import json
-import ssl
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
@@ -22,6 +19,7 @@ import aiohttp
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
+from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, with_port
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
@@ -91,9 +89,7 @@ class LogSource:
         self._port = self._configured[0].rpartition(":")[2]
         self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
-        self._session: aiohttp.ClientSession | None = None
-        self._tls: RenewingContext | None = None
-        self._context: ssl.SSLContext | None = None  # that of the session
+        self._client: AdminClient | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -104,17 +100,16 @@ class LogSource:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if self._session is not None:
-            await self._session.close()
+        if self._client is not None:
+            await self._client.aclose()
 
     async def survey(self) -> Survey:
         """Query all known members. Raises OSError if the certificates cannot be read."""
-        session = await self._open()
-        addresses = tuple(dict.fromkeys((*self._configured, *self._discovered)))
-        reports = await asyncio.gather(*(self._fetch_report(session, each) for each in addresses))
+        addresses = dict.fromkeys((*self._configured, *self._discovered))
+        reports = await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S)
         members: list[MemberLogStatus] = []
         unreachable: list[str] = []
-        for address, report in zip(addresses, reports, strict=True):
+        for address, report, _ in reports:
             if report is None:
                 unreachable.append(address)
             elif report["state"] == "member" and report["cluster_id"] == self._cluster_id:
@@ -127,10 +122,10 @@ class LogSource:
 
         Raises `LogGone` or `MemberFailed`.
         """
-        session = await self._open()
+        client = self._open()
         url = f"https://{address}/log"
         try:
-            async with session.get(url, params={"from": str(start)}) as response:
+            async with client.stream(url, params={"from": str(start)}) as response:
                 if response.status == _GONE:
                     raise LogGone(int((await response.json())["first"]))
                 if response.status != 200:
@@ -141,32 +136,15 @@ class LogSource:
         except Malformed as error:
             raise MemberFailed(f"{address}: {error}") from error
 
-    async def _fetch_report(
-        self, session: aiohttp.ClientSession, address: str
-    ) -> dict[str, Any] | None:
-        try:
-            async with (
-                asyncio.timeout(SURVEY_TIMEOUT_S),
-                session.get(f"https://{address}/cluster") as response,
-            ):
-                report = json.loads(await response.text())
-                return report if response.status == 200 else None
-        except (aiohttp.ClientError, TimeoutError, OSError, ValueError):
-            return None
-
-    async def _open(self) -> aiohttp.ClientSession:
-        """Return the session, or a new one if the certificates have changed."""
-        self._tls = self._tls or RenewingContext(self._tls_dir)
-        context = self._tls.current()
-        if self._session is None or context is not self._context:
-            connector, self._context = aiohttp.TCPConnector(ssl=context), context
-            if self._session is not None:
-                await self._session.close()
-            timeout = aiohttp.ClientTimeout(
-                total=None, sock_connect=SURVEY_TIMEOUT_S, sock_read=READ_TIMEOUT_S
+    def _open(self) -> AdminClient:
+        """Return the client, which the first call creates. Raises OSError."""
+        if self._client is None:
+            self._client = AdminClient(
+                RenewingContext(self._tls_dir).current,
+                connect_timeout_s=SURVEY_TIMEOUT_S,
+                read_timeout_s=READ_TIMEOUT_S,
             )
-            self._session = aiohttp.ClientSession(connector=connector, timeout=timeout)
-        return self._session
+        return self._client
 
     def _discover(self, report: dict[str, Any]) -> None:
         """Learn the membership from a leader's report, or the leader from a follower's report."""

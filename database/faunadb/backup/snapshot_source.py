@@ -12,7 +12,7 @@ the same member. Otherwise it starts again from the beginning.
 import asyncio
 import json
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
@@ -21,6 +21,7 @@ import aiohttp
 
 from faunadb.backup.progress import Progress
 from faunadb.disk.ports import DATA_NAME
+from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, split_name, with_port
 
 Prefer = Literal["follower", "leader", "any"]
@@ -92,17 +93,6 @@ def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer)
 
 
 @dataclass(frozen=True)
-class _Session:
-    """An HTTP session whose requests use the current certificates."""
-
-    http: aiohttp.ClientSession
-    tls: RenewingContext
-
-    def get(self, url: str, **options: Any) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        return self.http.get(url, ssl=self.tls.current(), **options)
-
-
-@dataclass(frozen=True)
 class MemberSnapshotSource:
     """Downloads snapshots through the admin API of a cluster's members."""
 
@@ -117,12 +107,14 @@ class MemberSnapshotSource:
 
         Raises `NoMemberAvailable`, `MemberRefused` or OSError.
         """
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_TIMEOUT_S)
         tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
-        failures: list[str] = []
-        async with aiohttp.ClientSession(timeout=timeout) as http:
-            session = _Session(http, tls)
-            found = await self._survey(session, failures)
+        async with aclosing(AdminClient(tls.current, connect_timeout_s=SURVEY_TIMEOUT_S)) as client:
+            addresses = map(admin_address, self.members)
+            reports = await client.survey(addresses, timeout_s=SURVEY_TIMEOUT_S)
+            found = [
+                Candidate(each.address, each.report) for each in reports if each.report is not None
+            ]
+            failures = [f"{each.address}: {each.error}" for each in reports if each.report is None]
             candidates = rank_candidates(found, self.cluster_id, self.prefer)
             failures += [
                 f"{each.address}: {each.report['state']} of cluster {each.report['cluster_id']}"
@@ -130,31 +122,12 @@ class MemberSnapshotSource:
                 if each not in candidates
             ]
             for candidate in candidates:
-                download = _Download(session, candidate, folder, progress, self.idle_timeout_s)
+                download = _Download(client, candidate, folder, progress, self.idle_timeout_s)
                 try:
                     return await download.run()
                 except NoMemberAvailable as error:
                     failures.append(f"{candidate.address}: {error}")
         raise NoMemberAvailable("; ".join(failures))
-
-    async def _survey(self, session: _Session, failures: list[str]) -> list[Candidate]:
-        async def fetch_report(address: str) -> Candidate | None:
-            try:
-                async with (
-                    asyncio.timeout(SURVEY_TIMEOUT_S),
-                    session.get(f"https://{address}/cluster") as response,
-                ):
-                    body = json.loads(await response.text())
-                    if response.status == 200:
-                        return Candidate(address, body)
-                    failures.append(f"{address}: {body['error']['message']}")
-            except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-                failures.append(f"{address}: {str(error) or 'request timed out'}")
-            return None
-
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(fetch_report(admin_address(each))) for each in self.members]
-        return [found for task in tasks if (found := task.result()) is not None]
 
 
 class _Download:
@@ -162,13 +135,13 @@ class _Download:
 
     def __init__(
         self,
-        session: _Session,
+        client: AdminClient,
         candidate: Candidate,
         folder: Path,
         progress: Progress,
         idle_timeout_s: float,
     ) -> None:
-        self._session, self._candidate, self._progress = session, candidate, progress
+        self._client, self._candidate, self._progress = client, candidate, progress
         self._target, self._idle_timeout_s = folder / DATA_NAME, idle_timeout_s
         self._etag, self._size, self._restarts = "", 0, 0
 
@@ -206,7 +179,7 @@ class _Download:
                 asyncio.TaskGroup() as group,
             ):
                 alive = group.create_task(self._wait_while_alive(deadline))
-                async with self._session.get(url, params=parameters, headers=headers) as response:
+                async with self._client.stream(url, params=parameters, headers=headers) as response:
                     alive.cancel()
                     return await self._receive(response, offset, deadline)
         except ExceptionGroup as failed:  # the group contains exactly one exception
@@ -219,7 +192,7 @@ class _Download:
             with suppress(aiohttp.ClientError, TimeoutError, OSError):
                 async with (
                     asyncio.timeout(SURVEY_TIMEOUT_S),
-                    self._session.get(f"https://{self._candidate.address}/cluster") as response,
+                    self._client.stream(f"https://{self._candidate.address}/cluster") as response,
                 ):
                     await response.read()
                 self._extend_deadline(deadline)

@@ -8,6 +8,8 @@ JSON response. A request that needs the leader can be sent to any member. `call`
 import asyncio
 import json
 import sys
+from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -275,19 +277,13 @@ async def _request(
     url: str, tls_dir: Path, server_name: str | None, body: dict[str, Any] | None
 ) -> tuple[int, Any]:
     """Send one request and return (status, JSON body). Raises OSError if there is no response."""
-    import aiohttp  # noqa: PLC0415 - importing it would double the startup time of every command
+    # Importing aiohttp would double the startup time of every command.
+    from faunadb.net.admin_client import AdminClient  # noqa: PLC0415
 
-    timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
-    connector = aiohttp.TCPConnector(ssl=client_context(tls_dir))
-    method = "GET" if body is None else "POST"
-    try:
-        async with (
-            aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
-            session.request(method, url, json=body, server_hostname=server_name) as http_response,
-        ):
-            return http_response.status, json.loads(await http_response.text())
-    except aiohttp.ClientError as error:
-        raise ConnectionError(str(error)) from error
+    async with aclosing(AdminClient(partial(client_context, tls_dir))) as client:
+        if body is None:
+            return await client.get(url, timeout_s=TIMEOUT_S, server_name=server_name)
+        return await client.post(url, body, timeout_s=TIMEOUT_S, server_name=server_name)
 
 
 ADMIN_COMMANDS = (init, enable_writes, status, transfer_leader, confirm_clock, member, inspect)

@@ -19,7 +19,6 @@ import contextlib
 import datetime as dt
 import fcntl
 import ipaddress
-import json
 import os
 import shutil
 import signal
@@ -32,12 +31,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import click
 import msgspec
 
 from faunadb.cli.dev_ca import OPERATOR, write_dev_ca
 from faunadb.disk.identity import NAME as IDENTITY_NAME
+from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import client_context
 from faunadb.raft.entries import MemberId
 from faunadb.server.dev import MEMBERS_FILE
@@ -144,8 +143,8 @@ class _Member:
 class _Supervisor:
     """Forms the cluster, restarts members that were stopped, and reports what happens."""
 
-    def __init__(self, members: list[_Member], session: aiohttp.ClientSession) -> None:
-        self._members, self._session = members, session
+    def __init__(self, members: list[_Member], client: AdminClient) -> None:
+        self._members, self._client = members, client
         self._leader: int | None = None  # the ID that was last reported
 
     async def form(self) -> None:
@@ -159,9 +158,9 @@ class _Supervisor:
                     status["state"] == "waiting" for status in statuses
                 ):
                     body = {"cluster_id": statuses[0]["cluster_id"], "incarnation": 1}
-                    await self._call(1, "/cluster/init", body)
+                    await self._post(1, "/cluster/init", body)
             elif step := self._next_step(leader):
-                await self._call(leader["member_id"], *step)
+                await self._post(leader["member_id"], *step)
             elif sum(bool(s["open"] and s["leader"]) for s in statuses) == len(self._members):
                 self._leader = leader["member_id"]
                 return
@@ -241,21 +240,15 @@ class _Supervisor:
                 _report(f"member {number} is starting again with PID {member.pid}")
 
     async def _statuses(self) -> list[Status]:
-        numbers = range(1, len(self._members) + 1)
-        statuses = await asyncio.gather(*(self._call(number, "/cluster") for number in numbers))
-        return [status for status in statuses if status is not None]
+        addresses = [str(member.settings.admin_listen) for member in self._members]
+        found = await self._client.survey(addresses, timeout_s=STATUS_TIMEOUT_S)
+        return [each.report for each in found if each.report is not None]
 
-    async def _call(self, number: int, path: str, body: Any = None) -> Status | None:
-        """Send a request to a member's admin API. Return None if it fails for any reason."""
+    async def _post(self, number: int, path: str, body: dict[str, Any]) -> None:
+        """Request a change from a member, and ignore any failure."""
         url = f"https://{self._members[number - 1].settings.admin_listen}{path}"
-        method, limit_s = ("GET", STATUS_TIMEOUT_S) if body is None else ("POST", CHANGE_TIMEOUT_S)
-        try:
-            async with self._session.request(
-                method, url, json=body, timeout=aiohttp.ClientTimeout(total=limit_s)
-            ) as response:
-                return json.loads(await response.read()) if response.status == 200 else None
-        except (aiohttp.ClientError, OSError):
-            return None
+        with contextlib.suppress(OSError, ValueError):
+            await self._client.post(url, body, timeout_s=CHANGE_TIMEOUT_S)
 
 
 class _MemberFailed(Exception):
@@ -293,13 +286,13 @@ async def _supervise(
     assert task is not None
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
-    connector = aiohttp.TCPConnector(ssl=client_context(directory / "tls" / OPERATOR))
+    tls = client_context(directory / "tls" / OPERATOR)
     try:
-        async with aiohttp.ClientSession(connector=connector) as session:
+        async with contextlib.aclosing(AdminClient(lambda: tls)) as client:
             click.echo(f"Starting {len(members)} members. Their logs are in {directory}.")
             for member in members:
                 member.start()
-            supervisor = _Supervisor(members, session)
+            supervisor = _Supervisor(members, client)
             await supervisor.form()
             endpoint = f"http://{members[0].settings.client_listen}"
             await asyncio.to_thread(on_ready, endpoint)

@@ -1,1 +1,1 @@
-"""Connections between members: framing, the handshake, mutual TLS and snapshot transfer."""
+"""Connections to members: framing, the handshake, TLS, snapshot transfer and the admin client."""

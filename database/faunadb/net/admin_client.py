@@ -1,0 +1,104 @@
+"""A mutual-TLS client for the admin API of members (`docs/reference/admin-api.md`).
+
+The commands and the backup code share it. Timeouts, retries and the choice of a member are up to
+the caller.
+"""
+
+import asyncio
+import json
+import ssl
+from collections.abc import Callable, Iterable
+from contextlib import AbstractAsyncContextManager
+from typing import Any, NamedTuple
+
+import aiohttp
+
+
+class AdminResponse(NamedTuple):
+    """The HTTP status and the decoded JSON body of a response."""
+
+    status: int
+    body: Any
+
+
+class MemberReport(NamedTuple):
+    """A member's response to `GET /cluster`. If `report` is None, `error` gives the reason."""
+
+    address: str
+    report: dict[str, Any] | None
+    error: str = ""
+
+
+class AdminClient:
+    """A pool of connections to any number of members. Create it on the loop, and call `aclose`.
+
+    `tls` returns the context for each request, so that certificates can change. `read_timeout_s`
+    applies between two chunks of a response. A timeout of None means no limit.
+    """
+
+    def __init__(
+        self,
+        tls: Callable[[], ssl.SSLContext],
+        *,
+        connect_timeout_s: float | None = None,
+        read_timeout_s: float | None = None,
+    ) -> None:
+        self._tls = tls
+        timeout = aiohttp.ClientTimeout(sock_connect=connect_timeout_s, sock_read=read_timeout_s)
+        self._session = aiohttp.ClientSession(timeout=timeout)
+
+    async def aclose(self) -> None:
+        await self._session.close()
+
+    async def get(
+        self, url: str, *, timeout_s: float, server_name: str | None = None
+    ) -> AdminResponse:
+        """Send a GET. `server_name` is verified in the certificate in place of the URL's host.
+
+        Raises OSError if there is no response in time, and ValueError if the body is not JSON.
+        """
+        return await self._request("GET", url, None, timeout_s, server_name)
+
+    async def post(
+        self, url: str, body: object, *, timeout_s: float, server_name: str | None = None
+    ) -> AdminResponse:
+        """Send `body` as JSON. The other arguments and the exceptions are those of `get`."""
+        return await self._request("POST", url, body, timeout_s, server_name)
+
+    async def survey(self, addresses: Iterable[str], *, timeout_s: float) -> list[MemberReport]:
+        """Send `GET /cluster` to each `host:port` concurrently, and return the results in order."""
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(self._report(each, timeout_s)) for each in addresses]
+        return [task.result() for task in tasks]
+
+    def stream(
+        self, url: str, **options: Any
+    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        """Send a GET whose body the caller reads. The options and the exceptions are aiohttp's."""
+        return self._session.get(url, ssl=self._tls(), **options)
+
+    async def _report(self, address: str, timeout_s: float) -> MemberReport:
+        try:
+            status, body = await self.get(f"https://{address}/cluster", timeout_s=timeout_s)
+        except (OSError, ValueError) as error:
+            return MemberReport(address, None, str(error) or "request timed out")
+        match status, body:
+            case 200, _:
+                return MemberReport(address, body)
+            case _, {"error": {"message": message}}:
+                return MemberReport(address, None, message)
+        return MemberReport(address, None, f"HTTP status {status}")
+
+    async def _request(
+        self, method: str, url: str, body: object, timeout_s: float, server_name: str | None
+    ) -> AdminResponse:
+        try:
+            async with (
+                asyncio.timeout(timeout_s),
+                self._session.request(
+                    method, url, json=body, ssl=self._tls(), server_hostname=server_name
+                ) as response,
+            ):
+                return AdminResponse(response.status, json.loads(await response.text()))
+        except aiohttp.ClientError as error:
+            raise ConnectionError(str(error)) from error
