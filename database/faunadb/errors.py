@@ -100,9 +100,7 @@ class QueryError(Exception):
 
 
 class Unavailable(FaunaError):
-    """A temporary failure. `retry_after_s` is a suggested delay, or None if there is no
-    estimate.
-    """
+    """A temporary failure. `retry_after_s` is a suggested delay, or None if unknown."""
 
     def __init__(self, message: str, *, retry_after_s: float | None = None) -> None:
         super().__init__(message)

@@ -71,8 +71,9 @@ class StateDirs:
         return max(self._numbers(), default=0)
 
     def current(self) -> int:
-        """Return the newest trusted state, or else the newest one. A compaction or installation
-        that was interrupted leaves a newer, untrusted state behind.
+        """Return the newest trusted state, or else the newest one.
+
+        An interrupted compaction or installation leaves a newer, untrusted state behind.
         """
         return max(filter(self.is_trusted, self._numbers()), default=self.newest())
 

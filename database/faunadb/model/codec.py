@@ -229,9 +229,7 @@ class HashPoint(msgspec.Struct, frozen=True, tag=4, array_like=True):
 
 
 class EnableWrites(msgspec.Struct, frozen=True, tag=5, array_like=True):
-    """A command that enables client writes, once the cluster has all its voters (safety rule
-    26).
-    """
+    """A command that enables client writes once all voters are present (safety rule 26)."""
 
 
 class LeaseWorker(msgspec.Struct, frozen=True, tag=6, array_like=True):

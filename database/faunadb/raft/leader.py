@@ -44,9 +44,7 @@ from faunadb.raft.state import NO_MEMBER, State
 
 
 def become_leader(s: State) -> None:
-    """Become leader and append a NOOP to commit the entries of earlier terms (dissertation
-    3.6.2).
-    """
+    """Become leader and append a NOOP to commit earlier terms' entries (dissertation 3.6.2)."""
     s.drop_reads()
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
     s.peers = {}

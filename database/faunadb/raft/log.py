@@ -65,9 +65,7 @@ class RaftLog:
     # ------------------------------------------------------------ lookups
 
     def term_at(self, index: int) -> Term | None:
-        """Return the term of the entry at `index`, or None if it is before `base` or after
-        `last`.
-        """
+        """Return the term at `index`, or None if it is before `base` or after `last`."""
         offset = index - self.base.index
         if offset <= 0:
             return self.base.term if offset == 0 else None

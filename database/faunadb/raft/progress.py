@@ -188,9 +188,7 @@ class Progress:
     # ------------------------------------------------------------ catching up
 
     def update_catch_up(self, last: int, now: int) -> None:
-        """Complete the catch-up round if the peer has reached its target, and start the next
-        one.
-        """
+        """Complete the catch-up round and start the next, if the peer has reached its target."""
         if self.match >= self.catch_up_target:
             self.catch_up_ticks = now - self.catch_up_started_at
             self.catch_up_target, self.catch_up_started_at = last, now

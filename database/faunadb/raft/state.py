@@ -355,9 +355,7 @@ class State:
         self.membership_changed()
 
     def replay(self, read: LogRead) -> None:
-        """Pass entries read from the WAL to the state machine, unless a snapshot superseded
-        them.
-        """
+        """Pass entries from the WAL to the state machine, unless a snapshot superseded them."""
         if self.installing is None and self.log.needs_replay and read.after == self.log.emitted:
             assert read.entries, "an entry that recovery found is missing from the WAL"
             self.log.replay(read.entries)
@@ -370,9 +368,7 @@ class State:
             self._request_replay(self.log.replayed_through)
 
     def _request_replay(self, after: Index | None = None) -> None:
-        """Request the next entries from the WAL if the state machine is behind the in-memory
-        log.
-        """
+        """Request the next WAL entries if the state machine is behind the in-memory log."""
         after = self.log.emitted if after is None else after
         if after < self.log.base.index:
             self.read_log.append(ReadLog(self.me, after))

@@ -183,9 +183,7 @@ class RunningMember:
             self.fatal(error)
 
     async def transfer_leadership(self) -> None:
-        """If this member leads other voters, transfer leadership and wait briefly for the
-        result.
-        """
+        """If this member leads other voters, transfer leadership and wait briefly for it."""
         member = self.node.member
         if member.leadership.leader is None or len(member.core.configuration[1].voters) < 2:
             return

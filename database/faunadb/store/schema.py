@@ -287,9 +287,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
 
 
 def shapes(data: Fields) -> list[Shape]:
-    """Return the indexes that a collection document declares, followed by its unique
-    constraints.
-    """
+    """Return the indexes that a collection document declares, then its unique constraints."""
     computed = {item.name: item.body for item in _computed_fields(data)}
     found = []
     for name, item in _entries(data.get("indexes")):

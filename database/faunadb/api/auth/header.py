@@ -156,9 +156,7 @@ def parse_secret(authorization: str | None) -> Secret | None:
 
 
 def is_valid_root_secret(secret: str) -> bool:
-    """Return whether `secret` can be used in a header. A `:` is not allowed, as it starts a
-    scope.
-    """
+    """Return whether `secret` can be used in a header, where a `:` would start a scope."""
     is_text = secret.isascii() and secret.isprintable() and secret == secret.strip()
     return is_text and secret != "" and ":" not in secret
 

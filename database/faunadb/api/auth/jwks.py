@@ -130,9 +130,7 @@ class KeySets:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Run the fetches that `find` starts, until cancelled. Pending callbacks are then
-        dropped.
-        """
+        """Run the fetches that `find` starts. Cancellation drops the pending callbacks."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             try:

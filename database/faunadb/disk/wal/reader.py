@@ -264,9 +264,7 @@ class _Replay:
         return True
 
     def _record_prev(self, id_: EntryId) -> None:
-        """Record the entry that precedes the first batch. A later record replaces an earlier
-        one.
-        """
+        """Record the entry that precedes the first batch, replacing any earlier record."""
         if id_.index == self._expected - 1 and not self._ready:
             self._prev = id_
 

@@ -296,9 +296,7 @@ class Wal:
     # ------------------------------------------------------------ segments
 
     def _roll(self, first_index: int, length: int) -> None:
-        """Switch to the preallocated segment, or to a small new one if it is missing or too
-        small.
-        """
+        """Switch to the preallocated segment, or a small new one if it is missing or too small."""
         sealed = SealedSegment(self._seq, self._index_max, self._size)
         with self._preallocated_name_lock:
             file = self._open_next(first_index, length)

@@ -90,9 +90,7 @@ def _collection_code(data: Fields) -> dict[str, list[Any]]:
 
 
 def _can_grant_privileges(rt: Runtime, role: str) -> bool:
-    """Return whether a user-defined role can grant access, which is normally reserved for
-    admins.
-    """
+    """Return whether a user-defined role can grant access, which normally only admins can."""
     written = find_definition(rt, SystemCollection.ROLE, role)  # It may be new or staged.
     versions = (rt.schema.roles.get(role, {}), {} if written is None else written.data)
     return any(

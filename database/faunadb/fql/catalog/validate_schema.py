@@ -186,9 +186,7 @@ def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Prob
 def _default_problems(
     data: dict[str, Any], known: tuple[Runtime, frozenset[str]]
 ) -> Iterator[Problem]:
-    """Check that literal defaults have their field's type. Others are checked when they are
-    used.
-    """
+    """Check that literal defaults have their field's type. Others are checked on use."""
     rt, types = known
     if next(_type_problems(data, types), None) is not None:
         return

@@ -91,9 +91,7 @@ def _compiled_check(text: str) -> Check:
 def check_fields(
     rt: Runtime, definition: CollectionDefinition, stored: Fields
 ) -> list[ConstraintFailure]:
-    """Return the type errors of a document. A collection without defined fields accepts
-    anything.
-    """
+    """Return a document's type errors. A collection without defined fields accepts anything."""
     if not definition.fields:
         return []
     plan = _field_plan(rt, definition)

@@ -152,9 +152,7 @@ ID_TYPE = "ID | String | Long"
 
 
 def explicit_id(rt: Runtime, data: Fields, subject: str) -> int | None:
-    """Return the `id` in `data`, or None if absent. Raises `constraint_failure` if it is
-    invalid.
-    """
+    """Return the `id` in `data`, or None if absent. Raises `constraint_failure` if invalid."""
     if "id" not in data:
         return None
     value = data["id"]

@@ -531,8 +531,7 @@ def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
 
 
 def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Page:
-    """Scan the source in batches: first the page size (at least 16), then four times more each
-    time.
+    """Scan the source in batches that start at the page size (at least 16) and grow fourfold.
 
     A page that is full at the end of a batch ends there. This avoids scanning an entire collection
     only to learn that nothing else matches. The next page may then be empty, as in Fauna.

@@ -64,9 +64,7 @@ class Setting(Node, frozen=True, gc=False):
 
 
 class Migration(Node, frozen=True, gc=False):
-    """One migration statement. `kind` is its keyword. `paths` holds the source, then the
-    targets.
-    """
+    """A migration statement. `kind` is its keyword. `paths` has the source, then the targets."""
 
     kind: str
     paths: tuple[tuple[str | int, ...], ...]
@@ -96,9 +94,7 @@ class Argument(Node, frozen=True, gc=False):
 
 
 class Function(Node, frozen=True, gc=False):
-    """A function item. `signature_span` runs from `(` to the `)` or to the end of the return
-    type.
-    """
+    """A function item. `signature_span` runs from `(` to `)` or the end of the return type."""
 
     name: Name
     alias: Name | None

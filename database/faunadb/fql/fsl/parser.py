@@ -159,9 +159,7 @@ class SchemaParser(Parser):
         return read(self, start, annotations, seen)
 
     def _comment_start(self) -> int:
-        """Return the offset of the comment directly above the current token, or else of the
-        token.
-        """
+        """Return the offset of the comment directly above the current token, or of the token."""
         position = self.ends[self.pos - 1] if self.pos else 0
         end = self.starts[self.pos]
         start: int | None = None

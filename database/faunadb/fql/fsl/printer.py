@@ -24,9 +24,7 @@ _SOURCE_NEWLINE = "\x01"  # Hides a line break from `_indented`. FQL source cann
 
 
 def print_definition(coll: int, fields: Fields) -> str:
-    """Return the FSL item for a document of the system collection `coll`, without a final
-    newline.
-    """
+    """Return the FSL for a document of the system collection `coll`, without a final newline."""
     return _item(coll, fields).replace(_SOURCE_NEWLINE, "\n")
 
 

@@ -232,9 +232,7 @@ _SET_RANK = 13
 
 
 def sort_key(rt: Runtime, value: Any) -> Any:
-    """Return the key of `value` in the total order. Containers with equal content have equal
-    keys.
-    """
+    """Return the key of `value` in the total order. Containers are keyed by their content."""
     kind = type(value)
     if kind is str:
         return (2, utf16(value))

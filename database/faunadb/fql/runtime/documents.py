@@ -71,8 +71,9 @@ _CONVERTED_TYPES = frozenset({Ref, TransactionTime, dict, list})
 
 
 def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
-    """Convert a stored value into a run-time value, turning each `Ref` into a `Doc` at time
-    `at`. A container that has nothing to convert is returned itself.
+    """Convert a stored value into a run-time value, with each `Ref` as a `Doc` at time `at`.
+
+    A container that has nothing to convert is returned itself.
     """
     kind = type(value)
     if kind is Ref:
@@ -178,9 +179,7 @@ def _lookup_at(rt: Runtime, doc: Doc, at: int | None) -> Document | None:
 
 
 def read(rt: Runtime, doc: Doc) -> Document | None:
-    """Return the current version of `doc`, or None if it is missing or the caller may not
-    read it.
-    """
+    """Return the current version of `doc`, or None if it is missing or hidden from the caller."""
     scan = doc.scan
     if scan is not None and scan.is_current(rt):
         return doc.version or scan.load(rt, doc)
@@ -231,9 +230,7 @@ def missing_cause(rt: Runtime, doc: Doc) -> str:
 
 
 def missing_document_error(rt: Runtime, doc: Doc, field: str | None = None) -> QueryError:
-    """Return the error for accessing `field` on an unreadable document, or for `!` if it is
-    None.
-    """
+    """Return the error for accessing `field` of an unreadable document. None stands for `!`."""
     cause = missing_cause(rt, doc)
     if cause == "deleted" and field is not None:
         return null_access(field)
@@ -274,9 +271,7 @@ def document_ts(document: Document) -> Time | TransactionTime:
 
 
 def resolve_txn_time(document: Document, value: Any) -> Any:
-    """Replace each `TransactionTime` in `value` with the commit time of `document`, if it has
-    one.
-    """
+    """Replace each `TransactionTime` in `value` with the commit time of `document`, if any."""
     if type(value) is TransactionTime and document.ts is not None:
         return Time.from_micros(document.ts)
     if type(value) is dict:
@@ -323,9 +318,7 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
 
 
 def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
-    """Return the field `name` of `doc`. The caller has already checked for a method of that
-    name.
-    """
+    """Return the field `name` of `doc`. The caller has already looked for such a method."""
     if name not in SPECIAL_FIELDS and doc.coll >= USER_COLLECTION_MIN:
         return user_field(rt, doc, name)
     if name == "id" and doc.name is None:

@@ -121,9 +121,7 @@ def overlaps(site: Site, other: Site) -> bool:
 
 
 def null_origins(node: Any, source: str, names: Mapping[str, NullOrigins]) -> NullOrigins:
-    """Return where a null result of `node` would come from. `names` covers the visible
-    variables.
-    """
+    """Return the possible origins of a null from `node`. `names` covers the visible variables."""
     match node:
         case Literal(value=None):
             return NullOrigin((source, node.span))

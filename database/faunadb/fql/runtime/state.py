@@ -29,12 +29,7 @@ from faunadb.fql.runtime.budget import FRAMES_MAX, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.model.codec import PasswordCheck
-from faunadb.model.schema import (
-    CollectionDefinition,
-    FunctionDefinition,
-    Schema,
-    SystemCollection,
-)
+from faunadb.model.schema import CollectionDefinition, FunctionDefinition, Schema, SystemCollection
 from faunadb.model.values import Ref
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
@@ -146,9 +141,7 @@ class Doc(msgspec.Struct, eq=False, gc=False):
 
     @property
     def key(self) -> tuple[int, int | str]:
-        """Return the identity of the document. Definitions use the name, as the ID may be
-        unknown.
-        """
+        """Return the document's identity. Definitions use the name, as the ID may be unknown."""
         return self.coll, self.id if self.name is None else self.name
 
 
@@ -317,9 +310,7 @@ class SetValue:
     at: int | None
 
     def elements(self, rt: "Runtime", after: Any) -> Iterator[tuple[Any, Any]]:
-        """Yield (element, position) pairs that follow the position `after`, or all if it is
-        None.
-        """
+        """Yield the (element, position) pairs that follow `after`, or all if it is None."""
         raise NotImplementedError
 
     def count(self, rt: "Runtime") -> int:

@@ -132,9 +132,7 @@ class View(Protocol):
 
     @property
     def ancestors(self) -> Sequence[Document]:
-        """The `Database` documents on the path to this database, its own last. Empty in the
-        root.
-        """
+        """The `Database` documents on the path to this one, its own last. Empty in the root."""
         ...
 
     @property

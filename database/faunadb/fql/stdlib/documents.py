@@ -70,9 +70,7 @@ def update_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
 
 @method("Document#", "replaceData", "(data: Struct) => $doc", effect=WRITE)
 def replace_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
-    """Replace the document like `replace()`, treating reserved names such as `id` as plain
-    fields.
-    """
+    """Replace the document like `replace()`, with reserved names such as `id` as plain fields."""
     return writes.replace(rt, this, data, raw=True)
 
 

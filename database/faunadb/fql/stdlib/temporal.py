@@ -41,9 +41,7 @@ def time_from(rt: Runtime, this: Any, text: str) -> Time:
 
 @method("Time", "now", "() => Time", effect=OBSERVATION)
 def now(rt: Runtime, this: Any) -> Time:
-    """Return the current time, which is the query's snapshot time and is constant within a
-    query.
-    """
+    """Return the current time, which is the snapshot time and is constant within a query."""
     return Time.from_micros(rt.view.snapshot_ts)
 
 

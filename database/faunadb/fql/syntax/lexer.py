@@ -267,9 +267,7 @@ class _Scanner:
         return self._heredoc_lines(template, position, at_line_start=False)
 
     def _pieces(self, quote: str, position: int) -> tuple[str, int]:
-        """Read text and escapes up to the quote, `#{` or a forbidden character. Return (value,
-        end).
-        """
+        """Return (value, end) of the text up to the quote, `#{` or a forbidden character."""
         piece, text = _PIECES[quote], self.text
         parts: list[str] = []
         while True:
@@ -283,9 +281,7 @@ class _Scanner:
             parts.append(part)
 
     def _after_text(self, template: _OpenTemplate, value: str, start: int, end: int) -> int:
-        """Continue after a piece of a double-quoted string, at an interpolation or the closing
-        quote.
-        """
+        """Continue a double-quoted string at an interpolation or the closing quote."""
         tokens, text = self.tokens, self.text
         if value:
             tokens.append_value("text", start, end, value)

@@ -172,9 +172,7 @@ class Call(Node, frozen=True, gc=False):
 
 
 class Index(Node, frozen=True, gc=False):
-    """`[arguments]` or `?.[arguments]`, with any number of arguments. `span` covers the
-    brackets.
-    """
+    """`[arguments]` or `?.[arguments]`, with any number of them. `span` covers the brackets."""
 
     arguments: "tuple[Expr, ...]"
     optional: bool
@@ -219,9 +217,7 @@ class Binary(Node, frozen=True, gc=False):
 
 
 class Logical(Node, frozen=True, gc=False):
-    """A run of `&&`, `||` or `??` with two or more operands. It short-circuits from left to
-    right.
-    """
+    """A run of `&&`, `||` or `??` with two or more operands, short-circuiting from the left."""
 
     operator: str
     operands: "tuple[Expr, ...]"

@@ -384,9 +384,7 @@ class Parser(MatchParser):
     # ------------------------------------------------------------------- terms
 
     def term(self) -> Expr:
-        """term := ("-" | "~" | "!")* primary link*; a sign before a number is part of the
-        literal
-        """
+        """term := ("-" | "~" | "!")* primary link*; a number includes its sign"""
         pos = self.pos
         kind = self.kinds[pos]
         if kind == "identifier":
@@ -604,9 +602,7 @@ class Parser(MatchParser):
         return ShortLambda(node, node.span) if isinstance(base, This) else node
 
     def _dotted(self, pos: int, *, optional: bool) -> Link:
-        """member := "." name [["?."] "(" .. ")"]; a call directly after the name is a method
-        call
-        """
+        """member := "." name [["?."] "(" .. ")"]; with the parentheses it is a method call"""
         kinds = self.kinds
         name, span, dot = self.token_text(pos + 1), self.span(pos + 1), self.starts[pos]
         self.pos = pos + 2

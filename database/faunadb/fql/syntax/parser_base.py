@@ -60,9 +60,7 @@ class TokenReader:
         return self.kinds[self.pos] == kind and self.pos not in self.newlines
 
     def expect(self, kind: str, *alternatives: str) -> int:
-        """Consume a token of `kind` and return its offset. `alternatives` are listed in the
-        error.
-        """
+        """Consume a token of `kind` and return its offset. An error lists `alternatives`."""
         pos = self.pos
         if self.kinds[pos] != kind:
             self.fail(f"`{kind}`", *alternatives)
@@ -93,9 +91,7 @@ class TokenReader:
             self.reject(f"Nesting exceeds the limit of {NESTING_MAX} levels", self.current_span())
 
     def check_height(self, height: int) -> None:
-        """Reject a run that would make the tree deeper than `DEPTH_MAX`, before the tree is
-        built.
-        """
+        """Reject a run that would make the tree deeper than `DEPTH_MAX`, before it is built."""
         if height > DEPTH_MAX:
             self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", self.current_span())
 

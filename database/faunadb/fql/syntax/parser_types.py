@@ -310,9 +310,7 @@ class TypeParser(TokenReader):
         return TypeField(key, found, default, span)
 
     def _check_defaults(self, found: Type) -> None:
-        """Report misplaced defaults. Only the fields of directly nested object types may have
-        one.
-        """
+        """Report defaults anywhere but on the fields of directly nested object types."""
         if not isinstance(found, TypeObject) or found.open:
             self._forbid_defaults(found, _no_default_hint(found))
             return

@@ -66,9 +66,7 @@ def quote(text: str) -> str:
 
 
 def format_key(name: str) -> str:
-    """Format an object key. It is quoted unless it is a letter followed by letters, digits or
-    `_`.
-    """
+    """Quote an object key, unless it is a letter followed by letters, digits or `_`."""
     return name if name[:1].isalpha() and name.replace("_", "a").isalnum() else quote(name)
 
 

@@ -229,9 +229,7 @@ _NEEDS_RESOLUTION = frozenset(
 
 
 def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
-    """Decode a `@doc` or `@ref`. Fields other than `coll`, `id` and `name` may be any valid
-    value.
-    """
+    """Decode a `@doc` or `@ref`. Fields besides `coll`, `id` and `name` may be any valid value."""
     if isinstance(content, str):
         coll, *texts = content.split(":")
         if len(texts) != 1:

@@ -1,4 +1,4 @@
-"""The collection of every member's figures for `GET /cluster/1/status`.
+"""Collection of the status of all members for `GET /cluster/1/status`.
 
 The member that receives the request sends a `ReportRequest` directly to each peer, so the endpoint
 works without a leader. Only the reports of that round are returned. A member that does not respond

@@ -1,4 +1,4 @@
-"""The division of the process's file descriptors between its ports and its own files.
+"""File descriptor limits for each port.
 
 A failed `open` in the WAL is fatal, so the ports together may use only what remains after a reserve
 (see `docs/internals/safety.md`).

@@ -19,12 +19,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.model.codec import encode_value
-from faunadb.model.migration_steps import (
-    Step,
-    decode_steps,
-    encode_steps,
-    source_path,
-)
+from faunadb.model.migration_steps import Step, decode_steps, encode_steps, source_path
 from faunadb.model.schema import ENTRY_RULES_VERSION, IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.keyspace.collation import COLLATION_VERSION
@@ -92,8 +87,7 @@ class ReusableIndexes:
     def check_unique_constraints(
         self, new_shapes: Sequence[Shape], backing: Mapping[bytes, Backing]
     ) -> None:
-        """Raise `invalid_schema` if a migration replaces a complete unique index with an unbuilt
-        one.
+        """Raise `invalid_schema` if an unbuilt index would replace a complete unique index.
 
         `backing` maps the key of each of `new_shapes` to its index.
         """

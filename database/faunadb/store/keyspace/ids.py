@@ -18,9 +18,7 @@ _MS_MAX = 2**43 - 1
 
 
 class IdSource:
-    """An ID generator for one process, given the leased `worker` number and the process's
-    `share`.
-    """
+    """An ID generator for one process, given the leased `worker` number and its own `share`."""
 
     def __init__(self, worker: int, share: int = 0) -> None:
         assert 0 <= worker < WORKERS_MAX

@@ -95,9 +95,7 @@ def terms_prefix(scope: int, index: int, terms: Sequence[Value]) -> bytes:
 
 
 def encoded_terms(terms: Sequence[Value]) -> bytes:
-    """Encode terms canonically: 1, 1.0 and "1" differ, but the order of object fields is
-    ignored.
-    """
+    """Encode terms canonically: 1, 1.0 and "1" differ, but the order of fields is ignored."""
     if _CONTAINERS.isdisjoint(map(type, terms)):
         return encode_value([*terms])
     return encode_value([*map(canonical, terms)])

@@ -113,9 +113,7 @@ def _clamp_ids(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, 
 def _position(
     index: IndexDefinition, bound: Bound, *, upper: bool, beyond: bool
 ) -> tuple[bytes, bytes]:
-    """Return the sort key of a bound's values, and the position at the bound or just `beyond`
-    it.
-    """
+    """Return the sort key of a bound's values, and the position at or just `beyond` the bound."""
     assert len(bound.values) <= len(index.values), "the bound has more values than the index"
     descending = [item.descending for item in index.values]
     if bound.id is not None and len(bound.values) == len(index.values):

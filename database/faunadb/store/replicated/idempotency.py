@@ -1,5 +1,4 @@
-"""The idempotency table, which lets a retried write return its first result without being
-reapplied.
+"""The idempotency table, which gives a retried write its first result without reapplying it.
 
 A request ID contains its creation time. The table is ordered by that time and evicts records by it
 alone. All replicas therefore evict the same records, and an ID that is too old to be in the table

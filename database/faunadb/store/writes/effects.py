@@ -45,7 +45,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `deferred` are index entries whose prefix depends on the transaction's timestamp.
     - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
     - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
-    - `only_deletes` is True if the writes only let data go (see `freeing_writes.py`).
+    - `only_deletes` is True if the writes only free space (see `freeing_writes.py`).
     - `stored_bytes` is the approximate space that the writes take in the state file.
     - `quotas` are the (database, bytes) storage quotas that the writes count against.
     - `may_write` is False if the query is a retry and its caller has no privilege to write.

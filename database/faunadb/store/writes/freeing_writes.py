@@ -1,4 +1,4 @@
-"""Recognition of transactions that only let data go, which a nearly full cluster still accepts.
+"""Detection of transactions that only free space, which a nearly full cluster still accepts.
 
 Such a transaction deletes documents or definitions, drops indexes or shortens a collection's
 history. It may also rewrite other definitions, as a schema push does, but it writes no document or
@@ -16,7 +16,7 @@ from faunadb.store.writes.buffer import Buffer
 
 
 def only_frees_space(buffer: Buffer) -> bool:
-    """Return True if the buffered writes only let data go, or if there are none."""
+    """Return True if the buffered writes only free space, or if there are none."""
     if buffer.schema_changed:
         return _schema_change_frees_space(buffer)
     for entry in buffer.own.values():  # noqa: SIM110 - faster than all() for a few writes

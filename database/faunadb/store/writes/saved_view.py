@@ -1,4 +1,4 @@
-"""The reads that led to a view, saved so that a later snapshot can take over their outcome.
+"""Cached authentication reads, which are revalidated in each snapshot.
 
 A saved view holds the versions that its lookups found. A later snapshot repeats the lookups and
 compares the bytes, which is much cheaper than decoding and interpreting them again. No component
