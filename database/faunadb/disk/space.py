@@ -100,7 +100,7 @@ def room_needed(cost: WriteCost) -> int:
     return (1 + COPIES) * cost.stored
 
 
-class Admission(msgspec.Struct, frozen=True, kw_only=True):
+class SpaceDecision(msgspec.Struct, frozen=True, kw_only=True):
     """The decisions of `admit`."""
 
     space: Space
@@ -154,7 +154,7 @@ def _compaction_gain_bytes(space: Space) -> int:
 
 def admit(
     space: Space, *, was_refusing: bool = False, log_bytes_min: int | None = None
-) -> Admission:
+) -> SpaceDecision:
     """Decide which writes are allowed, and whether a snapshot or a compaction is due.
 
     After `was_refusing`, ordinary writes resume only with a margin, so that they do not flap.
@@ -202,7 +202,7 @@ def admit(
     else:
         snapshot_due = can_snapshot and (is_log_long or are_snapshots_large)
         compaction_due = can_compact and is_mostly_empty
-    return Admission(
+    return SpaceDecision(
         space=space,
         data=data,
         available=available,

@@ -27,7 +27,7 @@ from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.live_state import STEP_PAIRS_MAX
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import Admission, Space, admit, last_reserve_bytes, room_needed
+from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, LogRestart, Verdict, WriteCost
@@ -90,7 +90,7 @@ class SnapshotPolicy:
     ) -> None:
         self._directory, self._files, self._log = directory, files, log
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
-        self.admission: Admission | None = None  # None until the first tick
+        self.admission: SpaceDecision | None = None  # None until the first tick
         self.sending_to = MemberId(0)  # 0 when no transfer is in progress
         self._sending_index: Index | None = None
         self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
@@ -173,7 +173,7 @@ class SnapshotPolicy:
         admission = self.admission
         return admission is None or admission.check(cost, only_deletes=False) is Verdict.FITS
 
-    def _compact_log(self, applied: Index, admission: Admission) -> None:
+    def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
         snapshots = self._directory.snapshots
         through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))
         if self._sending_index is not None and not admission.space.wanted:
