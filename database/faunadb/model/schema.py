@@ -251,9 +251,6 @@ class Schema(msgspec.Struct, frozen=True, dict=True):
         return {}
 
 
-EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})
-
-
 # ---------------------------------------------------------------- documents and index entries
 
 

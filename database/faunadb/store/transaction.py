@@ -29,9 +29,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value, resolved
 from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
-from faunadb.store.catalog.definitions import (
-    bump_schema_version,
-)
+from faunadb.store.catalog.definitions import bump_schema_version
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.documents import as_staged, decode_document, decode_version
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
@@ -240,11 +238,6 @@ class QueryView:
         """Return True if the collection has no stored version, not even a deleted or old one."""
         start = keys.collection_prefix(self.schema.scope, coll)
         return self._buffer.is_never_written(start, keys.successor(start))
-
-    def was_deleted(self, coll: int, doc_id: int) -> bool:
-        """Return True if the current query deleted the document."""
-        state = self._written.get(keys.document_prefix(self.schema.scope, coll, doc_id))
-        return state is not None and state.deleted
 
     def scan(
         self,

@@ -39,7 +39,6 @@ from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format
 from faunadb.model import codec
 from faunadb.model.codec import RequestId
-from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.model.values import Fields, Time
 from faunadb.net import frames as net
 from faunadb.node.admin.models import InitRequest, MembershipRequest
@@ -62,6 +61,7 @@ from faunadb.raft.entries import (
     Term,
 )
 from faunadb_sim.disk import SimDisk
+from support.fql.schemas import EMPTY_SCHEMA
 
 MEMBER_ID, TERM = MemberId(1), Term(5)
 ENTRY_ID = EntryId(Term(4), Index(9))

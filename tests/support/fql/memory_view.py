@@ -205,9 +205,6 @@ class MemoryView:
                 return document
         return None
 
-    def was_deleted(self, coll: int, doc_id: int) -> bool:
-        return self.writes.get((coll, doc_id), 0) is None
-
     def _documents(self, coll: int, at: int | None) -> Iterator[Document]:
         keys = {key for key in (*self._database.versions, *self.writes) if key[0] == coll}
         for key in sorted(keys):
@@ -334,9 +331,6 @@ class MemoryView:
         keys = (*self._database.versions, *self.writes)
         used = [number for kind, number in keys if kind == coll]
         return max(used, default=1023 if coll == 1 else 0) + 1
-
-    def next_index_id(self) -> int:
-        return next(self._database.indexes)
 
     def new_id(self) -> int:
         return next(self._database.ids)

@@ -7,6 +7,7 @@ from support.store.harness import (
     collection,
     compute_state_hash,
     delete_document,
+    next_index_id,
     no_computed_fields,
     put_document,
 )
@@ -21,6 +22,7 @@ __all__ = [
     "collection",
     "compute_state_hash",
     "delete_document",
+    "next_index_id",
     "no_computed_fields",
     "put_document",
 ]

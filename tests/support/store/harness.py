@@ -15,6 +15,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value
 from faunadb.state_machine import DATA, Outcome, StateHash, StateMachine
+from faunadb.store.catalog.definitions import free_index_id
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
@@ -177,3 +178,8 @@ def compute_state_hash(reader: Reader) -> bytes:
     state_hash.add(reader.scan(b"", keys.META))
     state_hash.add(reader.scan(keys.REQUESTS, None))
     return state_hash.digest()
+
+
+def next_index_id(view: QueryView) -> int:
+    """Return the ID that the next index defined through `view` would get."""
+    return free_index_id(view._buffer, ())

@@ -14,9 +14,9 @@ from faunadb.cache import ENTRY_BYTES, MEMO, SizedCache, code_bytes
 from faunadb.fql.compile import compile_query
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
-from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.node.query.program_cache import ProgramCache
 from faunadb.node.requests import Query
+from support.fql.schemas import EMPTY_SCHEMA
 from support.node.cluster import reraise
 
 MIB = 1024 * 1024

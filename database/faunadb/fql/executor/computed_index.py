@@ -50,7 +50,7 @@ class _NoReadView:
     def catalog(self) -> NoReturn:
         self._reject()
 
-    get = was_deleted = put = delete = is_empty = _reject
+    get = put = delete = is_empty = _reject
     new_id = free_id = _reject
     secret = database = child = inspect = _reject
 

@@ -84,10 +84,6 @@ class Catalog(Protocol):
         """Return the lowest ID for a new definition in `coll` that is unused and not in `taken`."""
         ...
 
-    def next_index_id(self) -> int:
-        """Return the lowest unused ID for a new index."""
-        ...
-
     def staging(self) -> AbstractContextManager[None]:
         """Stage the definitions written inside the `with` block and start their index builds."""
         ...
@@ -161,10 +157,6 @@ class View(Protocol):
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return a document, or None if it is missing, deleted or expired."""
-        ...
-
-    def was_deleted(self, coll: int, doc_id: int) -> bool:
-        """Return True if the current query deleted the document."""
         ...
 
     def scan(

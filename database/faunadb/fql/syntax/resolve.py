@@ -14,11 +14,6 @@ from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Let, Node, Variable
 Scope = frozenset[str]
 
 
-def free_variables(tree: Expr) -> frozenset[str]:
-    """Return the names that `tree` uses but does not bind, including globals."""
-    return frozenset(name.name for name in free_references(tree))
-
-
 def free_references(tree: Expr) -> Iterator[Variable]:
     """Yield every use of a name that `tree` does not bind, in no particular order."""
     pending: list[tuple[Node, Scope]] = [(tree, frozenset())]

@@ -27,7 +27,7 @@ from faunadb.model.schema import (
 from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
-from faunadb.store.catalog.definitions import free_definition_id, free_index_id, prepare_collection
+from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
 from faunadb.store.catalog.index_backfill import backfill_step, fail_build
 from faunadb.store.catalog.index_builds import end_build, next_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
@@ -130,10 +130,6 @@ class CatalogWriter(Generic[ViewT]):
     def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
         """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""
         return free_definition_id(self._buffer, coll, taken)
-
-    def next_index_id(self) -> int:
-        """Return the lowest index ID that is unused and has no entries left in storage."""
-        return free_index_id(self._buffer, ())
 
     def _write_definition(self, coll: int, doc_id: int, raw: bytes | None) -> None:
         """Buffer the encoded definition `raw`, or a deletion if it is None."""

@@ -7,8 +7,8 @@ from typing import Any
 from faunadb.fql.documents.field_checks import compile_check
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_errors import find_mismatches
-from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.model.values import TRANSACTION_TIME, Date, Ref
+from support.fql.schemas import EMPTY_SCHEMA
 
 TYPES = (
     *("Any", "Null", "Int", "Number", "String", "Time", "'a'", "1", "true", "Ref<P>", "[Int]"),

@@ -11,9 +11,9 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_log
 from faunadb.fql.syntax.error_summary import SourceText, summary
-from faunadb.model.schema import EMPTY_SCHEMA
 from support.fql.memory_view import MemoryDatabase
 from support.fql.real_store import RealStore
+from support.fql.schemas import EMPTY_SCHEMA
 
 
 def evaluate(text: str, steps: int = STEPS_ON_LOOP) -> EvaluationResult:

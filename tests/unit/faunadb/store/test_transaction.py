@@ -276,8 +276,8 @@ def test_repeated_writes_to_document_produce_one_version() -> None:
         view.put(THING, 2, {"kind": "a"}, None)
         view.delete(THING, 2)
         view.delete(THING, 3)
-        assert view.was_deleted(1024, 2)
-        assert not view.was_deleted(1024, 1)
+        assert view.get(1024, 2) is None
+        assert view.get(1024, 1) is not None
 
     effects = harness.run(program)
     assert {document_prefix(0, 1024, 1)} == {

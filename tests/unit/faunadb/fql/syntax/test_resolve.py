@@ -7,7 +7,7 @@ import pytest
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import Expr
 from faunadb.fql.syntax.parser import parse_query
-from faunadb.fql.syntax.resolve import free_references, free_variables
+from faunadb.fql.syntax.resolve import free_references
 
 
 def check_names(tree: Expr, is_global: Callable[[str], bool]) -> None:
@@ -46,7 +46,8 @@ def check_names(tree: Expr, is_global: Callable[[str], bool]) -> None:
 )
 def test_free_variables(text: str, free: str) -> None:
     """A name is bound only after its `let` statement or in the body of its lambda."""
-    assert set(free.split()) - {"_"} == free_variables(parse_query(text)) - {"_"}
+    names = {variable.name for variable in free_references(parse_query(text))}
+    assert set(free.split()) - {"_"} == names - {"_"}
 
 
 def test_all_unbound_names_are_reported() -> None:

@@ -11,8 +11,8 @@ from faunadb.fql.typecheck import work
 from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes
 from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import DecodedQuery
-from faunadb.model.schema import EMPTY_SCHEMA
 from support.fql.engine_store import EngineStore
+from support.fql.schemas import EMPTY_SCHEMA
 from support.fql.typed_library import ADMIN, library
 
 TABLE = yaml.safe_load((Path(__file__).parent / "queries.yaml").read_text())

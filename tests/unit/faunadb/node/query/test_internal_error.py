@@ -11,12 +11,13 @@ import pytest
 
 from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import EMPTY_SCHEMA, Schema
+from faunadb.model.schema import Schema
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Query
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects, ReadSet
+from support.fql.schemas import EMPTY_SCHEMA
 from support.node import Cluster
 from support.store.memory import MemoryKeyValue, MemoryTransaction
 

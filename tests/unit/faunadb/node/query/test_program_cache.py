@@ -6,9 +6,9 @@ import pytest
 from faunadb.errors import InvalidRequest, OutcomeUnknown
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.node.query.program_cache import PREPARED_KEPT_MAX, PreparedQuery, ProgramCache
 from faunadb.node.requests import Query
+from support.fql.schemas import EMPTY_SCHEMA
 from support.node import Cluster
 from support.node.cluster import query, reraise
 from support.node.helpers import SECONDS, statuses

@@ -23,7 +23,7 @@ from faunadb.store.horizon import DAY_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache, schema_version
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, StoreHarness
+from support.store import LEADER_TERM, StoreHarness, next_index_id
 
 NAME_INDEX: Fields = {"by_name": {"terms": [{"field": ".name"}]}}
 
@@ -328,10 +328,10 @@ def test_ids_of_dropped_collection_and_index_are_not_reused_while_data_remains()
     assert (1025, 1, 32769) == (
         view.catalog.next_definition_id(1),
         view.catalog.next_definition_id(2),
-        view.catalog.next_index_id(),
+        next_index_id(view),
     )
     view.catalog.put_definition(1, 1025, {"name": "Other", "indexes": NAME_INDEX})
-    assert (1026, 32770) == (view.catalog.next_definition_id(1), view.catalog.next_index_id())
+    assert (1026, 32770) == (view.catalog.next_definition_id(1), next_index_id(view))
     with pytest.raises(AssertionError, match="generated"):
         view.catalog.next_definition_id(SystemCollection.KEY)
 
@@ -363,7 +363,6 @@ def test_deleted_definition_leaves_schema() -> None:
     view = harness.view()
     view.catalog.delete_definition(2, 1)
     view.catalog.delete_definition(2, 9)
-    assert view.was_deleted(2, 1)
     assert view.get(2, 1) is None
     harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
     assert {} == harness.view().schema.functions

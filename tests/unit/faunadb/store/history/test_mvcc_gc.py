@@ -20,6 +20,7 @@ from support.store import (
     collection,
     compute_state_hash,
     delete_document,
+    next_index_id,
     put_document,
 )
 
@@ -171,7 +172,7 @@ def test_dropped_collection_is_removed_completely() -> None:
     run_planner(harness, planner, 10)
     assert not [key for key in harness.kv.pairs if key[:1] in b"di" and b"\x04\x00" == key[7:9]]
     assert 0 == versions(harness, 1024)
-    assert 32768 == harness.view().catalog.next_index_id()
+    assert 32768 == next_index_id(harness.view())
 
 
 def test_query_started_before_drop_can_read_collection_and_index() -> None:
