@@ -160,7 +160,7 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
 
 
 def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
-    """Return the target to restore, and a backup whose parts have been read back.
+    """Return the target to restore, and the full manifest of a backup that was read back.
 
     Raises `TargetUnreachable` or `Corrupt`.
     """
@@ -173,21 +173,23 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
     point = select(catalog, query)
-    while damage := _find_damage(context, point, options["manifest_sha256"]):
-        context.progress.stage("backup_skipped", error=damage.detail)
-        catalog = catalog.without(point.manifest, f"damaged: {damage.detail}")
+    while isinstance(checked := _read_back(context, point, options["manifest_sha256"]), Corrupt):
+        context.progress.stage("backup_skipped", error=checked.detail)
+        catalog = catalog.without(point.manifest, f"damaged: {checked.detail}")
         try:
             point = select(catalog, query)
         except TargetUnreachable:
-            raise damage from None
+            raise checked from None
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **_source_fields(point)
     )
-    return point
+    return point._replace(manifest=checked)
 
 
-def _find_damage(context: BackupContext, point: RestorePoint, sha256: str) -> Corrupt | None:
-    """Read a backup back, and return the error if a part is damaged.
+def _read_back(
+    context: BackupContext, point: RestorePoint, sha256: str
+) -> manifest.Manifest | Corrupt:
+    """Read a backup back, and return its full manifest, or the error if a part is damaged.
 
     Raises `Refused`, because a missing key or a forgery is no reason to choose an older backup.
     """
@@ -200,7 +202,7 @@ def _find_damage(context: BackupContext, point: RestorePoint, sha256: str) -> Co
         raise
     except Corrupt as damage:
         return damage
-    return None
+    return found
 
 
 def _source_fields(point: RestorePoint) -> dict[str, Any]:
@@ -287,8 +289,7 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     """
     selected = _select_point(context, options)
     objects = Subfolder(context.objects, selected.subfolder)
-    ids = selected.manifest.cluster_id, selected.manifest.backup_id
-    manifest = _require_manifest(objects, *ids, options["manifest_sha256"])
+    manifest = selected.manifest
     plan = replay.make_plan(objects, manifest, selected.target)
     point = replay.predict_end(plan, objects, context.progress)
     return {
