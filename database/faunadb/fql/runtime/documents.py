@@ -436,6 +436,9 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
 
     Computed fields come first. Stored fields whose names collide with a built-in member or a
     computed field are nested under `data`.
+
+    Note: `materialize._stored` is a faster path to the same result at the same cost.
+    `test_prepared_queries.py` compares the two.
     """
     if rt.hints is not None:
         rt.hints.on_document_read(doc)

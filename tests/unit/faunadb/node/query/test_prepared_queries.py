@@ -198,6 +198,42 @@ def test_preparation_changes_no_response_cost_read_or_write(seed: int) -> None:
     on_deep_stack(partial(compare, seed))
 
 
+@pytest.mark.parametrize(
+    "value",
+    [
+        *("null", "true", "1", "3000000000", "1.5", "'a'", f"'{'x' * 200}'", "Bytes('AQI=')"),
+        *("Time.now()", "Date.today()", "TransactionTime()", "[]", "{}", "[1, 2, 3, 4, 5]"),
+        *("P(1)", "P(404)", "P.definition"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_stored_value_gives_same_result_and_cost_as_all_fields(value: str) -> None:
+    """The value is read before and after its commit, at the top level and in containers."""
+
+    def responses() -> list[tuple[QueryResponse, int]]:
+        database, found = Database(), []
+        database.run_query("Collection.create({ name: 'P' })")
+        database.run_query("P.create({ id: 1 })")
+        execute = database._engine.execute
+
+        def record(query: Query, root: QueryView, budget: Budget) -> Any:
+            response, view = execute(query, root, budget)
+            found.append((response, budget.spent))
+            return response, view
+
+        database._engine.execute = record
+        for text in (f"let v = {value}; P.create({{ id: 2, a: v, b: [v, {{ c: v }}] }})", "P(2)"):
+            assert "data" in database.run_query(text)
+        return found
+
+    actual = responses()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(materialize, "SPECIAL_FIELDS", _EveryName())
+        expected = responses()
+
+    assert expected == actual
+
+
 # ---------------------------------------------------------------- the verdict of the type checker
 
 
