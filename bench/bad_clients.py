@@ -26,7 +26,7 @@ from pathlib import Path
 
 from bench import calibrate
 
-from integration.test_bad_input import INVALID_TAGGED_VALUES, PROTOCOL_PREFIXES, send_raw
+from integration.security.test_bad_input import INVALID_TAGGED_VALUES, PROTOCOL_PREFIXES, send_raw
 from support.process.background_client import BackgroundClient
 from support.process.cluster import SECRET, MemberProcess, cluster
 

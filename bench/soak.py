@@ -1,6 +1,6 @@
 """The plot of the soak test, for `docs/how-to/size-volumes.md`.
 
-    .venv/bin/python -m pytest tests/integration/test_soak.py
+    .venv/bin/python -m pytest tests/integration/cluster/test_soak.py
     make bench NAME=soak ARGS=.run/logs/soak.csv
 
 The given samples replace `bench/results/soak.csv`. Without an argument, that file is plotted again.

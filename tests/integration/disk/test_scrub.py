@@ -122,7 +122,7 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
         assert "c.update({})" in member.query(text).body["error"]["message"]
     assert 1 == member.query('Small.byS("s1").count()').data
 
-    page = (Path(__file__).parents[2] / "docs/how-to/upgrade.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/how-to/upgrade.md").read_text()
     rebuild, status = re.findall(r"shell orders -c '(Collection.*)'", page)
     assert 200 == member.query(rebuild).status
     wait_until(lambda: "building" not in str(member.query(status).data), "the indexes are built")

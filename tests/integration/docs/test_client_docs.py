@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from integration.test_client_real import TIMEOUT_S, DevServer
+from integration.clients.test_client_real import TIMEOUT_S, DevServer
 
 pytestmark = pytest.mark.process
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 LOCAL = "http://localhost:8443"
 
 

@@ -61,7 +61,7 @@ class Event:
 def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The compiled tracing library."""
     library = tmp_path_factory.mktemp("proof") / "proof.so"
-    source = Path(__file__).parents[1] / "support/process/proof.c"
+    source = Path(__file__).parents[2] / "support/process/proof.c"
     command = [
         "gcc",
         "-shared",

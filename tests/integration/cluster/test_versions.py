@@ -14,7 +14,7 @@ from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 pytestmark = pytest.mark.process
 
 OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
-CHECKOUT = Path(__file__).parents[2]
+CHECKOUT = Path(__file__).parents[3]
 NEXT_LEVEL = FEATURE_LEVEL + 1
 CHANGES = [  # a higher feature level, and a new entry type proposed every second
     ("model/codec.py", f"\nFEATURE_LEVEL = {FEATURE_LEVEL}", f"\nFEATURE_LEVEL = {NEXT_LEVEL}"),

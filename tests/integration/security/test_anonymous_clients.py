@@ -10,7 +10,7 @@ import hpack
 import pytest
 from hyperframe.frame import HeadersFrame, PingFrame, RstStreamFrame, SettingsFrame
 
-from integration.test_descriptors import anonymous_context
+from integration.security.test_descriptors import anonymous_context
 from support.process.cluster import SECRET, MemberProcess, cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]

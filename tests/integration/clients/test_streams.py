@@ -128,7 +128,7 @@ def test_stream_delivers_writes_made_through_other_members(
 @EVERY_MEMBER
 def test_javascript_driver_feeds_and_streams(shared_cluster: Cluster, number: int) -> None:
     """The JavaScript driver uses HTTP/2."""
-    script = Path(__file__).parents[1] / "support/process/streams.cjs"
+    script = Path(__file__).parents[2] / "support/process/streams.cjs"
     endpoint = shared_cluster[number].address.endpoint
     completed = run_script(script, endpoint, f"Streams{number}", timeout_s=2 * TIMEOUT_S)
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from fauna import fql
 
-from integration.test_backup import backup_args, parse_result, restore_args
-from integration.test_schema_files import SchemaClient
-from integration.test_secrets import Session, Sessions
+from integration.backup.test_backup import backup_args, parse_result, restore_args
+from integration.clients.test_schema_files import SchemaClient
+from integration.security.test_secrets import Session, Sessions
 from support.process.cluster import SECRET, Cluster, cluster, run_program, wait_until
 
 pytestmark = pytest.mark.process

@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from faunadb.disk.space import MIB
-from integration.test_backup import backup_args, backup_id_args
-from integration.test_small_volumes import BLOB, query, small_cluster
+from integration.backup.test_backup import backup_args, backup_id_args
+from integration.disk.test_small_volumes import BLOB, query, small_cluster
 from support.process.cluster import ROOT, Cluster, MemberProcess, run_program, wait_until
 from support.process.shifted_clock import PROGRAM, ShiftedClock
 

@@ -9,7 +9,7 @@ import pytest
 from support.process.cluster import SECRET, TIMEOUT_S, cluster, wait_until
 
 pytestmark = pytest.mark.process
-PAGE = Path(__file__).parents[2] / "docs/how-to/slow-queries.md"
+PAGE = Path(__file__).parents[3] / "docs/how-to/slow-queries.md"
 TRACE = f"00-{'a' * 32}-{'b' * 16}-01"
 
 

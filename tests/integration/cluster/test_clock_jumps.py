@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.server.time_keeper import CLOCK_FILE
-from integration.test_backup import backup_args, restore_args
+from integration.backup.test_backup import backup_args, restore_args
 from support.process.cluster import Cluster, MemberProcess, cluster, run_program, wait_until
 from support.process.shifted_clock import PROGRAM, ShiftedClock
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from integration.test_pages import run_page
+from integration.docs.test_pages import run_page
 from support.process.cluster import (
     DIE_WITH_PARENT,
     PROGRAM,

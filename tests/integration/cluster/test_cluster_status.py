@@ -10,7 +10,7 @@ import pytest
 from support.process.cluster import SECRET, TIMEOUT_S, cluster, wait_until
 
 pytestmark = pytest.mark.process
-PAGE = Path(__file__).parents[2] / "docs/reference/cluster-status.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/cluster-status.md"
 
 
 def get(member, secret=SECRET):

@@ -11,7 +11,7 @@ import pytest
 from support.process.cluster import SECRET, TIMEOUT_S, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
-PAGE = (Path(__file__).parents[2] / "docs/how-to/rotate-root-secret.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/how-to/rotate-root-secret.md").read_text()
 ACCEPT_BOTH, ACCEPT_NEW = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)[-1].splitlines()
 NEW = "rotated-root-secret-7Hq2xLm9"
 

@@ -13,7 +13,7 @@ import pytest
 
 from faunadb.backup.archive_format import parse_listing
 from faunadb_sim.linearizable import check
-from integration.test_archive import ArchiveProcess, running_archiver
+from integration.backup.test_archive import ArchiveProcess, running_archiver
 from support.process.cluster import Cluster, MemberProcess, cluster, run_program, wait_until
 from support.process.load import load
 

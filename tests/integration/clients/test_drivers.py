@@ -23,7 +23,7 @@ from fauna.query.models import (
     Page,
 )
 
-from integration.test_client_real import DevServer
+from integration.clients.test_client_real import DevServer
 from support.process import golang
 from support.process.cluster import SECRET, TIMEOUT_S, Cluster
 from support.process.javascript import run_script
@@ -63,7 +63,7 @@ def test_python_driver(shared_cluster: Cluster, number: int) -> None:
 @EVERY_MEMBER
 def test_javascript_driver(shared_cluster: Cluster, number: int) -> None:
     """The JavaScript driver uses HTTP/2 without TLS."""
-    script = Path(__file__).parents[1] / "support/process/drivers.cjs"
+    script = Path(__file__).parents[2] / "support/process/drivers.cjs"
     endpoint = shared_cluster[number].address.endpoint
     completed = run_script(script, endpoint, f"JavaScript{number}", timeout_s=2 * TIMEOUT_S)
 
@@ -109,7 +109,7 @@ def test_drivers_work_with_dev_server(tmp_path: Path) -> None:
     dev = DevServer(tmp_path, SECRET)
     dev.start()
     try:
-        script = Path(__file__).parents[1] / "support/process/drivers.cjs"
+        script = Path(__file__).parents[2] / "support/process/drivers.cjs"
         completed = run_script(script, dev.url, "JavaScript", timeout_s=2 * TIMEOUT_S)
         assert 0 == completed.returncode, completed.stderr
         driver = Driver(dev.url, "Python")

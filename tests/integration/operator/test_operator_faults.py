@@ -21,7 +21,7 @@ from support.k8s.fault_proxy import FaultProxy, fault_proxy
 pytestmark = pytest.mark.process
 
 TIMEOUT_S = 900.0
-OPERATOR = Path(__file__).parents[2] / "operator"
+OPERATOR = Path(__file__).parents[3] / "operator"
 SCALES = (5, 3)
 NAMESPACE = "shop"
 PATH = f"/apis/fauna.dev/v1alpha1/namespaces/{NAMESPACE}/faunaclusters"
