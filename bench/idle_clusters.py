@@ -97,9 +97,7 @@ class Operator:
         return self._running.pid
 
     def restart_if_exited(self) -> None:
-        """Restart the operator if it has exited, as it does when CPU starvation costs it its
-        Lease.
-        """
+        """Restart the operator if it has exited, for example because it was starved of CPU."""
         if self._running.poll() is not None:
             self.restarts += 1
             self._running = self._start()

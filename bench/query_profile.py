@@ -45,7 +45,7 @@ from faunadb.node.member import TICK_S  # noqa: E402
 from faunadb.raft.entries import HardState, MemberId  # noqa: E402
 from faunadb.raft.events import Write  # noqa: E402
 from faunadb.raft.messages import decode_message, encode_message  # noqa: E402
-from support.node.cluster import Cluster, Host  # noqa: E402
+from support.node.cluster import Cluster, Host, HostDatabase  # noqa: E402
 
 DOCUMENTS_COUNT = 1000
 SHOWN_MAX = 90
@@ -99,13 +99,6 @@ class Client:
 
     def get_write_buffer_size(self) -> int:
         return 0
-
-
-class DatabaseAdapter:
-    """The part of the database interface that the HTTP routes need for queries."""
-
-    def __init__(self, host: Host) -> None:
-        self.submit = host.member.submit
 
 
 class Links:
@@ -291,7 +284,7 @@ class Bench:
 
 
 def make_server_state(host: Host) -> ServerState:
-    database: Any = DatabaseAdapter(host)  # implements only the methods that the benchmark reaches
+    database: Any = HostDatabase(host)  # implements only the methods that the benchmark reaches
     limits = Limits()
     return ServerState(
         Routes(

@@ -118,9 +118,7 @@ def calibration_us() -> float:
 
 
 def run_round(bench: Bench, count: int) -> tuple[float, float, float, float]:
-    """Return the µs per transaction for buffer and seal, the leader's write path, apply and
-    read.
-    """
+    """Return the µs per transaction to buffer and seal, to propose, to apply and to read."""
     start_s = time.process_time()
     for number in range(count):
         bench.write(bench.create(number))

@@ -85,7 +85,7 @@ class WriteCost(msgspec.Struct, frozen=True, gc=False):
         )
 
 
-class Verdict(Enum):
+class SpaceVerdict(Enum):
     """Whether a write fits on a volume."""
 
     FITS = auto()

@@ -237,7 +237,7 @@ class StateMachine:
         if end is None and found != self._record.state_hash:
             raise Corrupt(
                 "state",
-                f"the state at index {self._record.applied[1]} hashes to {found.hex()}, but its"
+                f"the state at index {self._record.applied_index} hashes to {found.hex()}, but its"
                 f" recorded state hash is {self._record.state_hash.hex()}",
             )
         return True

@@ -42,9 +42,7 @@ class PowerLossOdds(msgspec.Struct, frozen=True):
 
 
 class PowerLoss(BaseException):
-    """Raised by a fault plan to cut the power during an operation. The product must not catch
-    it.
-    """
+    """A power cut that a fault plan injects into an operation. The product must not catch it."""
 
 
 class _Inode:

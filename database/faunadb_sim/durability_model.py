@@ -104,9 +104,7 @@ class DurabilityModel:
             terms.last = max([terms.base, *terms.by_index])
 
     def recover_as_survivor(self) -> None:
-        """Expect the hard state of a new incarnation: the next term, with a vote for this
-        member.
-        """
+        """Expect a new incarnation's hard state: the next term, with a vote for this member."""
         self.hard_state = self._after_recovery(self.hard_state)
         self._frame = tuple(
             msgspec.structs.replace(write, hard_state=self._after_recovery(write.hard_state))

@@ -205,9 +205,7 @@ class FaultInjector:
         self._plan(self._pick_host(), PowerLoss(), "")
 
     def _plan(self, host: Host, error: BaseException, kind: str) -> None:
-        """Make an upcoming disk operation raise `error`. `kind` selects the operation; "" is
-        any.
-        """
+        """Make an upcoming disk operation of type `kind` ("" for any) raise `error`."""
         remaining = self._scheduler.rng.randrange(OPERATIONS_AHEAD_MAX)
         name = "power loss during I/O" if isinstance(error, PowerLoss) else f"EIO on {kind}"
 
@@ -292,7 +290,9 @@ class FaultInjector:
 
     def _pick_expendable_voter(self) -> Host | None:
         """Pick a voter that may lose its data. No other member may be damaged and unreplaced."""
-        known = [h.member.core.committed_configuration[1] for h in self._hosts.values() if h.is_up]
+        known = [
+            h.member.core.committed_configuration.value for h in self._hosts.values() if h.is_up
+        ]
         if not known:
             return None
         voters = max(known, key=lambda configuration: configuration.highest_member_id).voters

@@ -113,7 +113,7 @@ class ObservedState(AppliedState):
     def _on_stored(self, outcomes: Sequence[Outcome]) -> None:
         super()._on_stored(outcomes)
         record = self._machine.record
-        self.on_flush(record.applied[1], record.state_hash)
+        self.on_flush(record.applied_index, record.state_hash)
 
     @property
     def state_hash(self) -> bytes:
@@ -211,9 +211,9 @@ class Process:
             scheduler.record(f"m{core.member} is {core.role}{leader} in term {core.term} ({log})")
             scheduler.coverage["leader elected"] += core.role is Role.LEADER
         if update.configuration is not None and core.role is Role.LEADER:
-            check_quorums_overlap(core.committed_configuration[1], update.configuration[1])
+            check_quorums_overlap(core.committed_configuration.value, update.configuration.value)
             scheduler.record(
-                f"m{core.member} appends {_format_configuration(update.configuration[1])}"
+                f"m{core.member} appends {_format_configuration(update.configuration.value)}"
             )
             scheduler.coverage["configuration appended"] += 1
 
@@ -505,9 +505,7 @@ class Host:
     # ------------------------------------------------------------ events
 
     def later(self, delay_us: int, label: str, event: Callable[[], None]) -> None:
-        """Schedule an event for the current process. It is postponed while the process is
-        paused.
-        """
+        """Schedule an event for the current process. A pause of the process postpones it."""
         self.scheduler.after(delay_us, label, event, self._gate)
 
     def _make_gate(self, generation: int) -> Gate:
@@ -606,9 +604,7 @@ class Host:
     # ------------------------------------------------------------ the disk
 
     def sync_us(self) -> int:
-        """Return a random latency for a write and sync, including any injected slowdown or
-        stall.
-        """
+        """Return a random latency for a write and sync, with any injected slowdown or stall."""
         typical_us = self.options.disk_ms * US_PER_MS
         slow = self.slow_until_us > self.scheduler.now_us
         latency_us = self.scheduler.uniform_us(typical_us / 2, typical_us * 2) * (20 if slow else 1)

@@ -78,9 +78,7 @@ class InvariantChecker:
         self._configuration = None
 
     def started(self, member: MemberId) -> None:
-        """Record a process start, after which the member's commit index may be lower than
-        before.
-        """
+        """Record a process start, which may lower the member's commit index."""
         self._commit_seen[member] = 0
 
     # ------------------------------------------------------------ the log
@@ -188,7 +186,7 @@ class InvariantChecker:
         newest = core.entries_after(Index(core.commit - 1))[0]
         if newest.term != core.term:
             raise Violation(f"leader {member} of term {core.term} commits {newest.id} by counting")
-        self._configuration = core.configuration[1]
+        self._configuration = core.configuration.value
         self._check_on_quorum(self._configuration, newest.index, newest.term)
 
     def _check_on_quorum(self, configuration: Configuration, index: int, term: int) -> None:

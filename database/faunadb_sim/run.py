@@ -98,9 +98,7 @@ class Simulation:
         self._operator = OperatorModel(self.scheduler, self.hosts, self.add, self.options.voters)
 
     def run(self) -> Result:
-        """Run all phases. A failure ends the run and is returned, or raised if the run is
-        traced.
-        """
+        """Run all phases. A failure ends the run and is returned, or raised if it is traced."""
         violation = ""
         try:
             self._bootstrap()
@@ -193,7 +191,7 @@ class Simulation:
         known = [host.member.core.configuration for host in self.hosts.values() if host.is_up]
         if self.options.changes or not known:
             return []
-        newest = max(known, key=lambda configuration: configuration[0])
+        newest = max(known, key=lambda configuration: configuration.id)
         voters = [self.hosts[peer.id] for peer in newest[1].voters]
         is_stable = not newest[1].voters_outgoing and all(
             host.is_up and self._can_be_survivor(host) and host.member.core.configuration == newest
@@ -205,7 +203,7 @@ class Simulation:
         """Destroy all hosts, or all but one, and rebuild the cluster from a single member."""
         leader = self._leader()
         assert leader is not None
-        voters = [self.hosts[p.id] for p in leader.member.core.configuration[1].voters]
+        voters = [self.hosts[p.id] for p in leader.member.core.configuration.value.voters]
         intact = [host for host in voters if not host.is_corrupted]
         if not intact:  # no member is guaranteed to have all the data
             return
@@ -248,7 +246,7 @@ class Simulation:
     def _can_be_survivor(self, host: Host) -> bool:
         """Return whether the member is an undamaged voter whose log includes the bootstrap."""
         core = host.member.core
-        is_voter = core.configuration[1].is_voter(host.id)
+        is_voter = core.configuration.value.is_voter(host.id)
         is_intact = not (host.is_lost or host.is_corrupted)
         return is_voter and is_intact and core.last >= self._last_bootstrap_entry
 
@@ -267,9 +265,7 @@ class Simulation:
         self._run_until(self._is_scaled_up, RECOVERY_S, "the cluster did not regain its size")
 
     def _read_registers(self, at: int) -> Iterator[Operation]:
-        """Yield the registers' values as the initial writes of a history. Writes must be
-        disabled.
-        """
+        """Yield the registers' values as a history's initial writes. Writes must be disabled."""
         for number in range(REGISTERS):
             response = self._query_until_success(f'Register.byId("{number}")!.value')
             value = msgspec.json.decode(response.data)
@@ -343,13 +339,11 @@ class Simulation:
     def _is_scaled_up(self) -> bool:
         leader = self._leader()
         return leader is not None and self._operator.is_converged(
-            leader.member.core.committed_configuration[1]
+            leader.member.core.committed_configuration.value
         )
 
     def _is_converged(self) -> bool:
-        """Return whether no client is waiting and every member has applied the leader's full
-        log.
-        """
+        """Return whether no client is waiting and every member has applied the whole log."""
         leaders = [
             host
             for host in self.hosts.values()
@@ -358,7 +352,7 @@ class Simulation:
         if len(leaders) != 1 or any(client.is_waiting for client in self._clients):
             return False
         core = leaders[0].member.core
-        configuration = core.configuration[1]
+        configuration = core.configuration.value
         if configuration.voters_outgoing or core.commit != core.last.index:
             return False
         if not self._operator.is_converged(configuration):
@@ -377,7 +371,7 @@ class Simulation:
         time = leader.member.coordinator.cluster_time()
         if time is not None and abs(time.offset_us) > STEP_MAX_US:
             return True  # the median is in doubt, so the leader does not act on it
-        voters = leader.member.core.configuration[1].voters
+        voters = leader.member.core.configuration.value.voters
         skewed = [peer for peer in voters if self.hosts[peer.id].clock.skew_us]
         return 2 * len(skewed) >= len(voters) or not leader.clock.skew_us
 

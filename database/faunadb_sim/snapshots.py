@@ -20,7 +20,7 @@ from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import Snapshot
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, Verdict, WriteCost
+from faunadb.ports import Files, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
@@ -130,10 +130,10 @@ class SimSnapshots:
     def has_room(self, cost: WriteCost) -> bool:
         return self._policy.has_room(cost)
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         verdict = self._policy.check(cost, only_deletes=only_deletes)
-        self._scheduler.coverage["write waited for space"] += verdict is Verdict.WAIT
-        self._scheduler.coverage["write refused for space"] += verdict is Verdict.REFUSED
+        self._scheduler.coverage["write waited for space"] += verdict is SpaceVerdict.WAIT
+        self._scheduler.coverage["write refused for space"] += verdict is SpaceVerdict.REFUSED
         return verdict
 
     # ------------------------------------------------------------ compacting

@@ -225,8 +225,8 @@ MUTATIONS = (
     Mutation(
         name="idempotency records of deletes fill the disk",
         file="disk/space.py",
-        old="Verdict.THROTTLED if is_flooded else Verdict.FITS",
-        new="Verdict.FITS",
+        old="SpaceVerdict.THROTTLED if is_flooded else SpaceVerdict.FITS",
+        new="SpaceVerdict.FITS",
         test=f"{TESTS}/test_space.py::test_idempotency_records_leave_room_for_the_next_snapshot",
     ),
     Mutation(

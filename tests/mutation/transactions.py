@@ -67,7 +67,7 @@ MUTATIONS = (
         name="tip drops entries that are appended but not applied",
         file="node/leader/tip.py",
         old="self._overlay.prune(self._open_view.applied_index)",
-        new="self._overlay.prune(self._overlay.last[1])",
+        new="self._overlay.prune(self._overlay.last_index)",
         test=f"{NODE}/test_member.py::test_tip_includes_unapplied_entries_across_batches",
     ),
     Mutation(

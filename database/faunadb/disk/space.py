@@ -19,7 +19,7 @@ All sizes are in bytes, and all reserves are fractions of the volume. This modul
 import msgspec
 
 from faunadb.disk.ports import Usage
-from faunadb.ports import Verdict, WriteCost
+from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.store.keyspace.ports import PAGE_BYTES
 
 MIB = 1024 * 1024
@@ -117,27 +117,27 @@ class SpaceDecision(msgspec.Struct, frozen=True, kw_only=True):
     compaction_due: bool
     may_wait: bool  # the due work can queue behind that of other members
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes that the measurement does not include yet."""
         space = self.space
         if not (self.deletes if only_deletes else self.available):
-            return Verdict.REFUSED
+            return SpaceVerdict.REFUSED
         data = cost.stored + _tombstone_bytes(cost.pairs, cost.key_bytes)
         if not only_deletes and data > self.available + _overshoot_bytes(space.capacity):
-            return Verdict.TOO_LARGE
+            return SpaceVerdict.TOO_LARGE
         # At worst, each pair lands on a full page of its own, which is copied and split.
         rewritten = 2 * min(cost.pairs * PAGE_BYTES, space.state.leaf_bytes)
         growth, spare = 2 * cost.stored + rewritten, space.free - last_reserve_bytes(space.capacity)
         can_apply = growth <= spare and growth + cost.stored <= self.growth_max
         if can_apply and room_needed(cost) <= self.room:
-            return Verdict.FITS
+            return SpaceVerdict.FITS
         if self.can_reclaim:
-            return Verdict.WAIT
+            return SpaceVerdict.WAIT
         if not (can_apply and only_deletes):
-            return Verdict.TOO_LARGE
+            return SpaceVerdict.TOO_LARGE
         # Deletes may use the room of the next snapshot, but their idempotency records may not.
         is_flooded = space.request_bytes > _overshoot_bytes(space.capacity)
-        return Verdict.THROTTLED if is_flooded else Verdict.FITS
+        return SpaceVerdict.THROTTLED if is_flooded else SpaceVerdict.FITS
 
 
 def _snapshot_gain_bytes(space: Space) -> int:

@@ -34,7 +34,7 @@ from faunadb.node.tenants.rates import RateLimiter
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, Index, MemberId, SnapshotMeta
-from faunadb.raft.events import LogCompacted, Role, RoleChange, SendSnapshot, TransferRequested
+from faunadb.raft.events import EvictionAllowed, Role, RoleChange, SendSnapshot, TransferRequested
 from faunadb.raft.state import NO_MEMBER
 
 STATUS_EVERY_TICKS = 100
@@ -55,7 +55,7 @@ class SnapshotService(LocalDisk, Protocol):
     def stage(self) -> SnapshotStage: ...
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        """Start a due snapshot if `may_start`, and return the index to compact the log through."""
+        """Start a due snapshot if `may_start`, and return the last index to evict from memory."""
         ...
 
 
@@ -97,7 +97,7 @@ class Coordinator:
             self.report_status()
             self._maybe_transfer_leadership()
         if self._is_disk_check_due(ticks):
-            self._snapshot_and_compact()
+            self._snapshot_and_evict()
         if ticks % RATES_EVERY_TICKS == 0 and (
             usage := self._rates.take_usage(self._clock.monotonic_s())
         ):
@@ -169,7 +169,7 @@ class Coordinator:
         leader = self._leadership.leader
         assert leader is not None
         leader.feature_levels.record(member, supported)
-        configuration, current = self._core.configuration[1], self._state.feature_level
+        configuration, current = self._core.configuration.value, self._state.feature_level
         level = leader.feature_levels.next_level(self._own_id, configuration, current)
         if level is not None:
             leader.propose(RaiseFeatureLevel(level))
@@ -238,22 +238,22 @@ class Coordinator:
         has_changed = self._state.stored != self._disk_admission.measured_index
         return (
             ticks % (DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS) == 1
-            or self._snapshot_scheduler.compaction_check_due
+            or self._snapshot_scheduler.eviction_check_due
             or self._disk_admission.is_waiting
         )
 
-    def _snapshot_and_compact(self) -> None:
-        """Announce the snapshot ticket, start a snapshot if it is granted, and compact the log."""
+    def _snapshot_and_evict(self) -> None:
+        """Announce the snapshot ticket, start a snapshot if it is granted, and evict entries."""
         scheduler = self._snapshot_scheduler
         ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
         if ticket is not None:
-            for voter in scheduler.ticket_recipients(self._core.configuration[1]):
+            for voter in scheduler.ticket_recipients(self._core.configuration.value):
                 self._messenger.send(voter, SnapshotTicket(ticket))
         level = self._disk_admission.local_level()
         through = self._snapshots.tick(self._state.stored, may_start=ticket == GRANTED)
         self._disk_admission.measured(self._state.stored)
-        if scheduler.advance_compaction(through):
-            self._effects.step(LogCompacted(through))
+        if scheduler.advance_eviction(through):
+            self._effects.step(EvictionAllowed(through))
         if self._disk_admission.local_level() != level:
             self.report_status()
         if self._leadership.leader is not None and not self._core.transferring_to:

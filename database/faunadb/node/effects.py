@@ -158,7 +158,7 @@ class EffectRunner:
         if update.role is not None:
             handler.role_changed(update.role)
         if update.configuration is not None:
-            self._peers.set_peers(update.configuration[1])
+            self._peers.set_peers(update.configuration.value)
         for result in update.changes:
             handler.change_finished(result)
         if update.proposal_dropped:

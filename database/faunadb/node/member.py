@@ -100,12 +100,8 @@ class Member:
         saved_time: SteadyTime | None = None,
     ) -> None:
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
-        self.identity, self.own_id, self.core, self.state = (
-            identity,
-            identity.member_id,
-            core,
-            state,
-        )
+        self.identity, self.own_id = identity, identity.member_id
+        self.core, self.state = core, state
         self._log, self._stored_log, self._snapshots = log, stored_log, snapshots
         self._clock, self._random = clock, random
         cluster_clock = ClusterClock(core, clock, saved_time)
@@ -155,7 +151,7 @@ class Member:
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         self._ticks = self._flush_at_tick = self._stall_ticks = 0
         self._is_apply_paused = False
-        peers.set_peers(core.configuration[1])
+        peers.set_peers(core.configuration.value)
 
     # ------------------------------------------------------------ events from the driver
 
@@ -278,7 +274,7 @@ class Member:
 
     def campaign_now(self) -> None:
         """Start an election without waiting for the election timeout. Requires a sole voter."""
-        assert len(self.core.configuration[1].voters) == 1, "only a sole voter may skip the wait"
+        assert len(self.core.configuration.value.voters) == 1, "only a sole voter may skip the wait"
         for _ in range(CAMPAIGN_TICKS_MAX):
             if self.core.role in {Role.CANDIDATE, Role.LEADER}:
                 return

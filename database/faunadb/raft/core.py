@@ -43,7 +43,7 @@ from faunadb.raft.events import (
     ChangeRequested,
     DiskState,
     Event,
-    LogCompacted,
+    EvictionAllowed,
     LogRead,
     PeerLost,
     Persisted,
@@ -57,7 +57,7 @@ from faunadb.raft.events import (
     TransferRequested,
     Update,
 )
-from faunadb.raft.membership import NONCE_BYTES
+from faunadb.raft.membership import NONCE_BYTES, ConfigurationEntry
 from faunadb.raft.messages import (
     AppendEntries,
     AppendResponse,
@@ -140,8 +140,8 @@ class Core:
                 s.applied = event.index
             case ApplyPaused():
                 s.set_apply_paused(paused=event.paused)
-            case LogCompacted():
-                s.log.compact(min(event.index, s.applied))
+            case EvictionAllowed():
+                s.log.evict(min(event.index, s.applied))
             case ReadRequested():
                 handlers = leader if s.role is Role.LEADER else follower
                 handlers.request_read(s, event.token)
@@ -185,7 +185,7 @@ class Core:
 
     @property
     def base(self) -> EntryId:
-        """The last entry that was compacted from the in-memory log."""
+        """The last entry that was evicted from the in-memory log."""
         return self._s.log.base
 
     @property
@@ -207,12 +207,12 @@ class Core:
         return self._s.role is Role.LEADER and self._s.own_term_committed
 
     @property
-    def configuration(self) -> tuple[EntryId, Configuration]:
-        """The entry ID and value of the latest configuration, which may be uncommitted."""
-        return self._s.membership.id, self._s.membership.current
+    def configuration(self) -> ConfigurationEntry:
+        """The latest configuration, which may be uncommitted."""
+        return self._s.membership.latest
 
     @property
-    def committed_configuration(self) -> tuple[EntryId, Configuration]:
+    def committed_configuration(self) -> ConfigurationEntry:
         return self._s.membership.committed
 
     @property
@@ -247,7 +247,7 @@ class Core:
         """Return committed entries in (index, through], up to `entries_max` and `bytes_max`.
 
         The first entry is returned even if it exceeds `bytes_max`. The entry after `index` must not
-        have been compacted.
+        have been evicted.
         """
         log = self._s.log
         end = min(through, log.commit, index + entries_max)
@@ -256,7 +256,7 @@ class Core:
         return tuple(log.between(index, min(end, log.batch_end(index + 1, bytes_max))))
 
     def entries_after(self, index: Index) -> tuple[Entry, ...]:
-        """Return all entries after `index`, none of which may have been compacted."""
+        """Return all entries after `index`, none of which may have been evicted."""
         return tuple(self._s.log.between(index, self._s.log.last.index))
 
     def check(self) -> None:

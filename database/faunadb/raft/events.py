@@ -26,6 +26,7 @@ from faunadb.raft.entries import (
     SnapshotMeta,
     Term,
 )
+from faunadb.raft.membership import ConfigurationEntry
 from faunadb.raft.messages import Message
 
 # ---------------------------------------------------------------- events
@@ -100,7 +101,7 @@ class ApplyPaused(msgspec.Struct, frozen=True, gc=False):
     paused: bool
 
 
-class LogCompacted(msgspec.Struct, frozen=True, gc=False):
+class EvictionAllowed(msgspec.Struct, frozen=True, gc=False):
     """Entries up to `index` may be dropped from memory. Later reads of them go to the WAL."""
 
     index: Index
@@ -196,7 +197,7 @@ Event = (
     | SnapshotSent
     | Applied
     | ApplyPaused
-    | LogCompacted
+    | EvictionAllowed
     | LogRead
     | ReadRequested
     | ChangeRequested
@@ -320,7 +321,7 @@ class Update(msgspec.Struct, frozen=True):
     send_snapshot: tuple[SendSnapshot, ...] = ()
     read_log: tuple[ReadLog, ...] = ()
     role: RoleChange | None = None
-    configuration: tuple[EntryId, Configuration] | None = None
+    configuration: ConfigurationEntry | None = None
     changes: tuple[ChangeResult, ...] = ()
     proposal_dropped: bool = False
 

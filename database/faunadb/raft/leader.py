@@ -152,7 +152,7 @@ def send_entries(s: State, peer: Progress) -> bool:
         prev = peer.next - 1
         term = s.log.term_at(prev)
         if term is None:
-            _fetch_compacted(s, peer)
+            _fetch_evicted(s, peer)
             break
         block, last = _encode_block(s, peer.next)
         _send_append(s, peer, EntryId(term, Index(prev)), block, last)
@@ -162,7 +162,7 @@ def send_entries(s: State, peer: Progress) -> bool:
     return sent
 
 
-def _fetch_compacted(s: State, peer: Progress) -> None:
+def _fetch_evicted(s: State, peer: Progress) -> None:
     """Request the entries that a peer needs from the WAL, because they are no longer in memory.
 
     A peer with an empty log gets a snapshot instead, which is no larger than the whole log.

@@ -39,7 +39,7 @@ class LogSlice(msgspec.Struct, frozen=True):
 class RaftLog:
     """The entries after `base`, with the commit, sync and apply positions.
 
-    - `base` is the last entry that is not in memory, because of compaction or a snapshot.
+    - `base` is the last entry that is not in memory, because of eviction or a snapshot.
     - `last` is the last entry of the log, or `base` if no entry is in memory.
     - `commit` is the highest index that is known to be committed.
     - `synced` is the highest index that is durable on the local disk.
@@ -77,13 +77,13 @@ class RaftLog:
 
     def between(self, after: int, through: int) -> Sequence[Entry]:
         """Return the entries in (after, through]. `after` must not be before the base."""
-        assert after >= self.base.index, f"{after} was compacted"
+        assert after >= self.base.index, f"{after} was evicted"
         start = self.base.index
         return self._entries[after - start : through - start]
 
     def iter_from(self, index: int) -> Iterator[Entry]:
         """Yield the entries from `index` on."""
-        assert index > self.base.index, f"{index} was compacted"
+        assert index > self.base.index, f"{index} was evicted"
         for offset in range(index - self.base.index - 1, len(self._entries)):
             yield self._entries[offset]
 
@@ -92,7 +92,7 @@ class RaftLog:
 
         Entries with a higher term cannot match the other log. Skipping them resolves a whole term
         of conflicting entries in one round trip (dissertation 3.5). The term of the result is 0 if
-        its index has been compacted.
+        its index has been evicted.
         """
         index = min(hint.index, self.last.index)
         while (
@@ -126,7 +126,7 @@ class RaftLog:
         self.last = self._entries[-1].id if self._entries else self.base
         self._limit_synced(from_index - 1)
 
-    def compact(self, through: int) -> None:
+    def evict(self, through: int) -> None:
         """Drop the entries up to `through` from memory, except those not yet emitted."""
         through = min(through, self.emitted)
         if through <= self.base.index:

@@ -14,6 +14,8 @@ administrator. `leader.py` decides whether a change may start.
 Note: member IDs are never reused. `highest_member_id` does not decrease when a member is removed.
 """
 
+from typing import NamedTuple
+
 from faunadb.raft.entries import (
     NO_ENTRY,
     Configuration,
@@ -32,6 +34,13 @@ NONCE_BYTES = 16
 EMPTY_CONFIGURATION = Configuration(voters=())
 
 
+class ConfigurationEntry(NamedTuple):
+    """A configuration and the ID of the log entry that holds it."""
+
+    id: EntryId
+    value: Configuration
+
+
 class Membership:
     """The last committed configuration and the uncommitted ones after it.
 
@@ -41,7 +50,7 @@ class Membership:
     """
 
     def __init__(self, id_: EntryId, configuration: Configuration) -> None:
-        self._history: list[tuple[EntryId, Configuration]] = [(id_, configuration)]
+        self._history = [ConfigurationEntry(id_, configuration)]
         self._refresh()
 
     def _refresh(self) -> None:
@@ -53,8 +62,13 @@ class Membership:
         self.member_ids = frozenset(self.nonces)
 
     @property
-    def committed(self) -> tuple[EntryId, Configuration]:
-        """The entry ID and value of the latest configuration that is known to be committed."""
+    def latest(self) -> ConfigurationEntry:
+        """The configuration that is in effect, which may be uncommitted."""
+        return self._history[-1]
+
+    @property
+    def committed(self) -> ConfigurationEntry:
+        """The latest configuration that is known to be committed."""
         return self._history[0]
 
     @property
@@ -76,7 +90,7 @@ class Membership:
     def append(self, id_: EntryId, configuration: Configuration) -> None:
         """Make the configuration of a newly appended entry the current one."""
         assert id_.index > self.id.index or self.id == NO_ENTRY
-        self._history.append((id_, configuration))
+        self._history.append(ConfigurationEntry(id_, configuration))
         self._refresh()
 
     def truncate(self, from_index: int) -> bool:
@@ -102,7 +116,7 @@ class Membership:
 
     def reset(self, id_: EntryId, configuration: Configuration) -> None:
         """Replace the history with the configuration of an installed snapshot."""
-        self._history = [(id_, configuration)]
+        self._history = [ConfigurationEntry(id_, configuration)]
         self._refresh()
 
 

@@ -423,7 +423,7 @@ class State:
             send_snapshot=tuple(self.send_snapshot),
             read_log=tuple(self.read_log),
             role=role,
-            configuration=(self.membership.id, self.membership.current) if changed else None,
+            configuration=self.membership.latest if changed else None,
             changes=tuple(self.changes),
             proposal_dropped=self.proposal_dropped,
         )

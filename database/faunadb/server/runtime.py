@@ -185,7 +185,7 @@ class RunningMember:
     async def transfer_leadership(self) -> None:
         """If this member leads other voters, transfer leadership and wait briefly for it."""
         member = self.node.member
-        if member.leadership.leader is None or len(member.core.configuration[1].voters) < 2:
+        if member.leadership.leader is None or len(member.core.configuration.value.voters) < 2:
             return
         self.node.act(member.transfer_leadership)
         deadline = self._loop.time() + TRANSFER_TIMEOUT_S

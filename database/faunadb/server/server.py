@@ -264,7 +264,10 @@ class MemberServer:
     async def _hand_over(self, running: RunningMember) -> None:
         """Move leadership and the clients to other members, and finish the remaining requests."""
         await running.transfer_leadership()
-        tuning, peers = self._settings.tuning, running.node.member.core.configuration[1].all_peers()
+        tuning, peers = (
+            self._settings.tuning,
+            running.node.member.core.configuration.value.all_peers(),
+        )
         if tuning.shutdown_delay_s and len(peers) > 1 and not self._admin_service.removed:
             await self._drainer.before_stop()
             await running.transfer_leadership()  # it may have been elected in the meantime

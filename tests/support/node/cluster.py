@@ -18,11 +18,11 @@ from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import CANCELLED, Outcome, Query
+from faunadb.node.requests import CANCELLED, Caller, Outcome, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
 from faunadb.node.workers.protocol import Job
-from faunadb.ports import Identity, LogRestart, Verdict, WriteCost
+from faunadb.ports import Identity, LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
     Configuration,
@@ -143,14 +143,14 @@ class FakeSnapshots:
         return self.accepts_deletes if only_deletes else self.accepts_writes
 
     def has_room(self, cost: WriteCost) -> bool:
-        return self.check(cost, only_deletes=False) is Verdict.FITS
+        return self.check(cost, only_deletes=False) is SpaceVerdict.FITS
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         if not self.may_write(only_deletes=only_deletes):
-            return Verdict.REFUSED
+            return SpaceVerdict.REFUSED
         if self.is_reclaiming:
-            return Verdict.WAIT
-        return Verdict.FITS if cost.stored <= self.room_bytes else Verdict.TOO_LARGE
+            return SpaceVerdict.WAIT
+        return SpaceVerdict.FITS if cost.stored <= self.room_bytes else SpaceVerdict.TOO_LARGE
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         raise AssertionError("unexpected call: the log is never compacted")
@@ -277,6 +277,16 @@ class Host:
             newest = self.log.unsynced[-1]
             self.log.unsynced.clear()
             self.member.persisted(newest)
+
+
+class HostDatabase:
+    """The part of `api.ports.Database` that authentication and queries need."""
+
+    def __init__(self, host: Host) -> None:
+        self._member, self.submit = host.member, host.member.submit
+
+    def accepts(self, caller: Caller) -> bool:
+        return self._member.callers.accepts(caller, self._member.leadership.now_us())
 
 
 def reraise(error: Exception) -> None:

@@ -34,7 +34,7 @@ from faunadb.raft.events import (
     Applied,
     ChangeResult,
     Event,
-    LogCompacted,
+    EvictionAllowed,
     LogRead,
     Outgoing,
     Persisted,
@@ -436,12 +436,12 @@ class Cluster:
         node.disk.snapshot = meta
         through = Index(max(0, meta.id.index - keep_count))
         node.disk.compact(through)
-        self.step(member, LogCompacted(through))
+        self.step(member, EvictionAllowed(through))
 
     def evict(self, member: int, *, keep_count: int = 0) -> None:
         """Evict all but `keep_count` applied entries from memory. They stay on disk."""
         node = self.members[member]
-        self.step(member, LogCompacted(Index(max(0, node.applied_through - keep_count))))
+        self.step(member, EvictionAllowed(Index(max(0, node.applied_through - keep_count))))
 
     def send_snapshot(self, member: int, *, ok: bool = True) -> None:
         """Run the leader's oldest requested snapshot transfer, which succeeds if `ok` is true."""

@@ -218,9 +218,8 @@ class TranscriptCluster(Cluster):
             leader = f", led by {update.role.leader}" if update.role.leader else ""
             emit(f"    {node.id} is {update.role.role.value} in term {update.role.term}{leader}")
         if update.configuration is not None:
-            emit(
-                f"    {node.id} uses configuration {format_configuration(update.configuration[1])}"
-            )
+            configuration = format_configuration(update.configuration.value)
+            emit(f"    {node.id} uses configuration {configuration}")
         for change in update.changes:
             emit(
                 f"    {node.id} change result: {change.error or 'done'}; committed configuration "
@@ -389,7 +388,7 @@ class TranscriptCluster(Cluster):
             self.lines.append(
                 f"{node.id} {core.role.value if node.up else 'down'}, term {core.term}, "
                 f"last {format_id(core.last)}, synced {core.synced}, commit {core.commit}, "
-                f"{format_configuration(core.configuration[1])}"
+                f"{format_configuration(core.configuration.value)}"
             )
 
     def do_progress(self, member: str) -> None:

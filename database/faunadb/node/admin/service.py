@@ -135,7 +135,7 @@ class MemberAdmin:
             nonce=identity.nonce.hex(),
             role=core.role.value,
             term=core.term,
-            leader=_member_name(core.leader, core.configuration[1]),
+            leader=_member_name(core.leader, core.configuration.value),
             leader_silent_ms=core.leader_silent_ticks * 10,
             applied=state.applied,
             commit=core.commit,
@@ -189,7 +189,7 @@ class MemberAdmin:
         node, member = self._require_leader()
         if member.state.is_open:
             return
-        _, committed = member.core.committed_configuration
+        committed = member.core.committed_configuration.value
         if committed.voters_outgoing or len(committed.voters) < request.voters:
             raise AdminError(
                 "voters_missing",
@@ -251,7 +251,7 @@ class MemberAdmin:
         await self._wait_until(
             lambda: member.core.leader not in {0, own_id}, TRANSFER_TIMEOUT_S, "unavailable"
         )
-        leader = _member_name(member.core.leader, member.core.configuration[1])
+        leader = _member_name(member.core.leader, member.core.configuration.value)
         assert leader is not None
         return leader
 
@@ -309,7 +309,7 @@ class MemberAdmin:
         core = member.core
         if core.commit - member.state.applied > READY_LAG_ENTRIES_MAX or not core.commit:
             return "applying"
-        if core.configuration[1].peer(member.own_id) is None:
+        if core.configuration.value.peer(member.own_id) is None:
             return "not-in-configuration"
         return ""
 
@@ -357,7 +357,7 @@ class MemberAdmin:
             raise AdminError("waiting", _EMPTY_DIRECTORY)
         member = self.node.member
         if member.leadership.leader is None:
-            leader = _member_name(member.core.leader, member.core.configuration[1])
+            leader = _member_name(member.core.leader, member.core.configuration.value)
             if leader is None or leader.id == member.own_id:
                 raise AdminError("unavailable", "no leader is known; retry after the election")
             raise AdminError(
@@ -399,7 +399,7 @@ class MemberAdmin:
 
     def _configuration(self, member: Member) -> ConfigurationReport:
         at, committed = member.core.committed_configuration
-        latest_id, _ = member.core.configuration
+        latest_id = member.core.configuration.id
         return ConfigurationReport(
             id=ConfigurationId(
                 member.identity.incarnation,
@@ -418,7 +418,7 @@ class MemberAdmin:
         core = member.core
         views = {view.member: view for view in core.progress()}
         reports: list[ProgressReport] = []
-        for peer in core.committed_configuration[1].all_peers():
+        for peer in core.committed_configuration.value.all_peers():
             is_self = peer.id == member.own_id
             view, info = views.get(peer.id), self._server.peer_info(peer.id)
             match = core.last.index if is_self else view.match if view else Index(0)

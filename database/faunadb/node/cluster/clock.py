@@ -258,7 +258,7 @@ class ClusterClock:
             self._median.forget(member)
 
     def _voters(self) -> list[MemberId]:
-        return [peer.id for peer in self._core.configuration[1].voters]
+        return [peer.id for peer in self._core.configuration.value.voters]
 
 
 class TimestampCounter:

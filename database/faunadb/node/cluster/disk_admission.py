@@ -19,7 +19,7 @@ from typing import Literal, Protocol
 from faunadb.errors import Malformed
 from faunadb.model.codec import decode_payload, transactions_in
 from faunadb.node.cluster.peer_health import is_unresponsive
-from faunadb.ports import Verdict, WriteCost
+from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, EntryKind, Index, MemberId, split_entries
 from faunadb.raft.quorum import joint_value
@@ -47,7 +47,7 @@ class LocalDisk(Protocol):
         """Return whether there is space for any write, or with `only_deletes` for deletes."""
         ...
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes beyond the last measurement. After `WAIT`, space is reclaimed."""
         ...
 
@@ -69,15 +69,15 @@ class DiskAdmission:
         self.measured_index = Index(0)  # the applied index at that measurement
         self.is_waiting = False  # a write has had to wait since then
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide whether both a majority of the voters and the local disk can take a write."""
         required = WriteAdmission.DELETES_ONLY if only_deletes else WriteAdmission.ALL
         if self._majority_level < required:
-            return Verdict.REFUSED
+            return SpaceVerdict.REFUSED
         verdict = self._disk.check(self._claimed + cost, only_deletes=only_deletes)
-        if verdict in {Verdict.TOO_LARGE, Verdict.THROTTLED} and self._claims:
-            verdict = Verdict.WAIT  # the claims are estimates, so measure before refusing
-        self.is_waiting |= verdict is Verdict.WAIT
+        if verdict in {SpaceVerdict.TOO_LARGE, SpaceVerdict.THROTTLED} and self._claims:
+            verdict = SpaceVerdict.WAIT  # the claims are estimates, so measure before refusing
+        self.is_waiting |= verdict is SpaceVerdict.WAIT
         return verdict
 
     def has_room(self, cost: WriteCost) -> bool:
@@ -88,7 +88,7 @@ class DiskAdmission:
 
     def may_append(self, cost: WriteCost) -> bool:
         """Return False while a follower must ignore entries in order to get space back first."""
-        must_wait = self._disk.check(self._claimed + cost, only_deletes=True) is Verdict.WAIT
+        must_wait = self._disk.check(self._claimed + cost, only_deletes=True) is SpaceVerdict.WAIT
         self.is_waiting |= must_wait
         return not must_wait
 
@@ -142,13 +142,13 @@ class DiskAdmission:
         local = self.local_level()
         if local >= self._majority_with(local):
             return None
-        voters = self._core.configuration[1].voters
+        voters = self._core.configuration.value.voters
         return {peer.id for peer in voters if self._reported.get(peer.id, local) <= local}
 
     def _majority_with(self, local: WriteAdmission) -> int:
         unresponsive = [view.member for view in self._core.progress() if is_unresponsive(view)]
         reported = self._reported | {self._own_id: local}
-        return majority_admission(self._core.configuration[1], reported, unresponsive)
+        return majority_admission(self._core.configuration.value, reported, unresponsive)
 
 
 def append_cost(block: bytes) -> WriteCost:

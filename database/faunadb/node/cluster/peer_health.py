@@ -20,7 +20,7 @@ def choose_successor(core: Core, excluded: AbstractSet[int]) -> MemberId | None:
     None means that the leader should stay. Two members with the same problem, such as a skewed
     clock, would otherwise transfer leadership back and forth.
     """
-    voters = {peer.id for peer in core.configuration[1].voters} - excluded
+    voters = {peer.id for peer in core.configuration.value.voters} - excluded
     candidates = [
         view for view in core.progress() if view.member in voters and not is_unresponsive(view)
     ]

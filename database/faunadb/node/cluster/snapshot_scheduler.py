@@ -1,4 +1,4 @@
-"""Scheduling of snapshots, one voter at a time, and of log compaction checks.
+"""Scheduling of snapshots, one voter at a time, and of evictions from the in-memory log.
 
 All voters apply the same log, so their snapshots become due together. Taking them at once would
 load the disks of a majority and delay commits (safety rule 21 in `docs/internals/safety.md`). A
@@ -17,13 +17,13 @@ GRANTED = 0  # the ticket of a member that may take its snapshot; lower than all
 PROPAGATION_S = 0.5  # time allowed for a ticket to reach the other voters
 TICKET_TTL_S = 2.5  # a ticket expires unless it is announced again
 WAIT_S_MAX = 1800.0  # the longest wait, in case another member's snapshot hangs
-# Check for log compaction early once this many bytes were applied. A member that is catching up
+# Check for entries to evict early once this many bytes were applied. A member that is catching up
 # can apply 100 MB between two regular checks.
-COMPACT_EVERY_BYTES = 4 * 1024 * 1024
+EVICT_EVERY_BYTES = 4 * 1024 * 1024
 
 
 class SnapshotStage(Enum):
-    """The progress of a member's next snapshot or compaction, which share one queue."""
+    """The progress of a member's next snapshot or state compaction, which share one queue."""
 
     IDLE = auto()
     DUE = auto()
@@ -37,8 +37,8 @@ class SnapshotScheduler:
         self._own_id = own
         self._own_ticket: tuple[int, float] | None = None
         self._peer_tickets: dict[MemberId, tuple[int, float]] = {}
-        self._compacted_through = Index(0)
-        self._applied_bytes = 0  # since the last compaction check
+        self._evicted_through = Index(0)
+        self._applied_bytes = 0  # since the last eviction check
 
     def record_ticket(self, member: MemberId, ticket: int, now_s: float) -> None:
         """Record the ticket that another member announced."""
@@ -75,20 +75,20 @@ class SnapshotScheduler:
         return [voter for voter in voters if voter != self._own_id]
 
     def record_applied(self, size_bytes: int) -> None:
-        """Count applied log bytes toward the next compaction check."""
+        """Count applied log bytes toward the next eviction check."""
         self._applied_bytes += size_bytes
 
     @property
-    def compaction_check_due(self) -> bool:
+    def eviction_check_due(self) -> bool:
         """Whether so much was applied that the check should not wait for its regular interval."""
-        return self._applied_bytes >= COMPACT_EVERY_BYTES
+        return self._applied_bytes >= EVICT_EVERY_BYTES
 
-    def advance_compaction(self, through: Index) -> bool:
-        """Record a compaction check, and return whether `through` is a new compaction point."""
+    def advance_eviction(self, through: Index) -> bool:
+        """Record an eviction check, and return whether `through` is beyond the last eviction."""
         self._applied_bytes = 0
-        if through <= self._compacted_through:
+        if through <= self._evicted_through:
             return False
-        self._compacted_through = through
+        self._evicted_through = through
         return True
 
     def _next_ticket(self) -> int:

@@ -61,7 +61,7 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.tenant import TenantPath
-from faunadb.ports import Clock, Verdict, WriteCost
+from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
@@ -220,7 +220,10 @@ class Leader:
         """Evaluate the writes again that no longer have to wait for disk space."""
         waiting, self._waiting_for_space = self._waiting_for_space, []
         for each in waiting:
-            if self._admission.check(each.cost, only_deletes=each.only_deletes) is Verdict.WAIT:
+            if (
+                self._admission.check(each.cost, only_deletes=each.only_deletes)
+                is SpaceVerdict.WAIT
+            ):
                 self._wait_for_space(each)
             else:
                 self._run_queue.run(partial(self.write, [each.write]))
@@ -250,7 +253,7 @@ class Leader:
         self.background_index = self.last
 
     def _fits(self, cost: WriteCost) -> bool:
-        return self._admission.check(cost, only_deletes=False) is Verdict.FITS
+        return self._admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
 
     @property
     def issued_us(self) -> int:
@@ -415,15 +418,15 @@ class Leader:
             self._propose_write(write, evaluated, ts, cost, writes)
             self.proposals.close_entry()
 
-        if verdict is Verdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
+        if verdict is SpaceVerdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
             self._stage(self._tip.stage(evaluated, ts), propose, done)
-        elif verdict is Verdict.FITS:
+        elif verdict is SpaceVerdict.FITS:
             propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
-        elif verdict is Verdict.WAIT:
+        elif verdict is SpaceVerdict.WAIT:
             self._wait_for_space(_WriteWaitingForSpace(write, cost, only_deletes))
-        elif verdict is Verdict.TOO_LARGE:
+        elif verdict is SpaceVerdict.TOO_LARGE:
             done(_too_large_for_disk(cost))
-        elif verdict is Verdict.THROTTLED:
+        elif verdict is SpaceVerdict.THROTTLED:
             done(TooManyPending(THROTTLED, retry_after_s=1))
         else:
             done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))

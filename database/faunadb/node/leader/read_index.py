@@ -15,7 +15,7 @@ import msgspec
 
 from faunadb.raft.entries import Index
 
-Waiter = Callable[[bool], None]  # called with True if leadership was confirmed, otherwise False
+Waiter = Callable[[bool], object]  # called with whether leadership was confirmed
 
 
 class _Round(msgspec.Struct):

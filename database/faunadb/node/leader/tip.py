@@ -135,7 +135,7 @@ class LeaderTip:
         view = self._view()
         if self._eviction_index > view.applied_index or not is_eviction_overdue(view.reader, ts):
             return None
-        self._eviction_index = self._overlay.last[1] + 1
+        self._eviction_index = self._overlay.last_index + 1
         return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
 
     def _build_index(self, ts: int) -> Evaluated | None:
@@ -169,7 +169,7 @@ class LeaderTip:
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
         """Return whether no entry appended since the evaluation conflicts with what it read."""
         effects = evaluated.effects
-        base = effects.base[1]
+        base = effects.base_index
         window = self._overlay.window
         return (
             effects.leader_term == term
@@ -221,13 +221,13 @@ class LeaderTip:
 
     def append(self, index: Index, payload: Command | None) -> None:
         """Add a proposed command to the tip."""
-        while self._overlay.last[1] + 1 < index:
-            self._overlay.append((self._term, self._overlay.last[1] + 1), None)
+        while self._overlay.last_index + 1 < index:
+            self._overlay.append((self._term, self._overlay.last_index + 1), None)
         self._overlay.append((self._term, index), payload)
 
     def add(self, index: Index, transaction: Transaction) -> None:
         """Add a transaction to the tip. It belongs to the last proposed entry or to a new one."""
-        if index != self._overlay.last[1]:
+        if index != self._overlay.last_index:
             self.append(index, None)
         self._overlay.extend(transaction)
         if changes_schema(transaction.writes):
@@ -285,7 +285,7 @@ class _TipView:
         self.reader: Reader = self._context.__enter__()
         self.tip = overlay.over(self.reader)
         self.requests = RequestTable(self.reader)
-        self.applied_index = read_metadata(self.reader).applied[1]
+        self.applied_index = read_metadata(self.reader).applied_index
 
     def close(self) -> None:
         self._context.__exit__(None, None, None)

@@ -46,7 +46,7 @@ from faunadb.node.query.program_cache import (
     PROGRAMS_CACHED_MAX,
     PreparedQuery,
     ProgramCache,
-    Verdict,
+    TypeCheckResult,
     is_large,
 )
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
@@ -59,7 +59,7 @@ from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 CONTEXTS_CACHED_MAX = 64
-_UNCHECKED = Verdict("", ())
+_UNCHECKED = TypeCheckResult("", ())
 _json = msgspec.json.Encoder().encode
 
 
@@ -353,7 +353,7 @@ class QueryEngine:
         The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
         """
         text, schema = prepared.text, view.schema
-        verdict: Verdict | QueryResponse = _UNCHECKED
+        verdict: TypeCheckResult | QueryResponse = _UNCHECKED
         if context.typechecked if query.typecheck_unspecified else query.typecheck:
             sees_schema = context.sees_schema
             verdict = self.programs.check_types(prepared, schema, budget, sees_schema=sees_schema)

@@ -51,7 +51,7 @@ class PreparedQuery(msgspec.Struct, frozen=True):
     format: Format
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class TypeCheckResult(msgspec.Struct, frozen=True):
     """The static type of a query that passed the type check, and its rendered warnings."""
 
     static_type: str
@@ -116,7 +116,7 @@ class ProgramCache:
 
     def check_types(
         self, prepared: PreparedQuery, schema: Schema, budget: Budget, *, sees_schema: bool
-    ) -> Verdict | QueryResponse:
+    ) -> TypeCheckResult | QueryResponse:
         """Type check a query, and return its verdict or the response with its type errors.
 
         `sees_schema` is false if type errors must not reveal the definitions to the caller. Raises
@@ -124,14 +124,14 @@ class ProgramCache:
         """
         text, shapes = prepared.text, argument_shapes(prepared.values, prepared.arguments)
         key = (text, shapes, sees_schema, schema.scope, schema.version)
-        found: Verdict | QueryResponse | None = self._programs.get(key)
+        found: TypeCheckResult | QueryResponse | None = self._programs.get(key)
         if found is not None:
             self.verdict_lookups.hits += 1
             return found
         self.verdict_lookups.misses += 1
         found = _check_types(prepared, shapes, schema, budget, sees_schema=sees_schema)
         size_bytes = text_bytes(text) + _BYTES_PER_SHAPE_CHAR * len(repr(shapes))
-        if isinstance(found, Verdict):
+        if isinstance(found, TypeCheckResult):
             size_bytes += text_bytes(found.static_type, *found.warnings)
         else:
             size_bytes += text_bytes(found.summary) + len(found.data) + len(found.stats)
@@ -186,14 +186,14 @@ def _check_types(
     budget: Budget,
     *,
     sees_schema: bool,
-) -> Verdict | QueryResponse:
+) -> TypeCheckResult | QueryResponse:
     text, source = prepared.text, SourceText(prepared.text)
     try:
         checked = type_query(text, argument_types(shapes), schema, budget, sees_schema=sees_schema)
     except QueryError as error:  # It has no `abort` value, so it is the same in every format.
         return error_response(error, summary(error, source), prepared.format, schema.version)
     rendered = (render_diagnostic(warning, source, "warning") for warning in checked.warnings)
-    return Verdict(checked.type, tuple(limit_output(rendered)))
+    return TypeCheckResult(checked.type, tuple(limit_output(rendered)))
 
 
 def is_large(query: Query) -> bool:

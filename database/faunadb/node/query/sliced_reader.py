@@ -74,9 +74,7 @@ class SlicedReader:
                 start = pair[0] + b"\0"
 
     def release_if_expired(self) -> None:
-        """Close the read transaction if it is older than `SLICE_S`. Safe to call from any
-        thread.
-        """
+        """Close the read transaction if it is older than `SLICE_S`. Any thread may call this."""
         with self._lock:
             if self._is_expired():
                 self._close()

@@ -46,6 +46,6 @@ class Messenger:
 
     def broadcast(self, message: NodeMessage) -> None:
         """Send a message once to every other member of the latest configuration."""
-        for peer in self._core.configuration[1].all_peers():
+        for peer in self._core.configuration.value.all_peers():
             if peer.id != self._core.member:
                 self.send(peer.id, message)

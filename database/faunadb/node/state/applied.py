@@ -13,13 +13,10 @@ Note: installing a snapshot replaces the store. `reopen` must then rebuild every
 the old one, such as the state machine and the schema caches.
 """
 
-import contextlib
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
 
-from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     Payload,
@@ -30,7 +27,6 @@ from faunadb.model.codec import (
 )
 from faunadb.model.schema import Schema
 from faunadb.node.audit import audited
-from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
 from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.state.tenant_directory import TenantDirectory
@@ -45,7 +41,6 @@ from faunadb.raft.entries import (
 )
 from faunadb.state_machine import Applied, Hashed, StateMachine
 from faunadb.state_machine import Outcome as EntryOutcome
-from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
 from faunadb.store.keyspace.ports import KeyValue, Reader
@@ -55,7 +50,6 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.effects import changes_schema
 
 HASHES_KEPT_MAX = 64
-DATABASES_REPORTED_MAX = 500
 # The limits of one store transaction. A larger entry gets a transaction of its own.
 FLUSH_ENTRIES_MAX = 256
 FLUSH_BYTES_MAX = 1024 * 1024
@@ -99,7 +93,7 @@ class AppliedState:
         """Switch to the store `kv`, for example after a snapshot was installed."""
         self.kv = kv
         self._machine = StateMachine(kv, self.supported_feature_level)
-        self._applied = Index(self._machine.record.applied[1])
+        self._applied = Index(self._machine.record.applied_index)
         assert not self._unflushed, "flush before replacing the store"
         self.schemas = SchemaCache()
         self.tenants = TenantDirectory(kv)
@@ -114,7 +108,7 @@ class AppliedState:
     @property
     def stored(self) -> Index:
         """The last applied entry that has reached the store."""
-        return Index(self._machine.record.applied[1])
+        return Index(self._machine.record.applied_index)
 
     @property
     def is_open(self) -> bool:
@@ -217,7 +211,7 @@ class AppliedState:
             self._on_stored(outcomes)
 
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
-        waiting, stored = self._waiting_for_store, self._machine.record.applied[1]
+        waiting, stored = self._waiting_for_store, self._machine.record.applied_index
         while waiting and waiting[0][0] <= stored:
             self.run_queue.defer(*waiting.popleft()[1:])
         transactions: list[Transaction] = []
@@ -273,14 +267,6 @@ class AppliedState:
     def worker_number(self) -> int:
         """The worker number that this process has leased for document IDs, or 0 if it has none."""
         return lease.worker if (lease := self.lease) is not None else 0
-
-    def storage_by_database(self) -> list[tuple[str, int]]:
-        """Return the path and stored bytes of child databases, as many as can be read briefly."""
-        found: list[tuple[str, int]] = []
-        with self.kv.read() as stored, contextlib.suppress(OverBudget):
-            reader = MeteredReader(stored, lambda: 0.0)
-            found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
-        return found
 
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
         """Continue a recomputation of the state hash. See `StateMachine.verify_hash`."""

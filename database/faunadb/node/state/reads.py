@@ -4,8 +4,10 @@ A read waits until the member has applied the log entry of its read point and ha
 to the store. It then runs on the event loop, or in a worker if it exceeds its budget there.
 """
 
+import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import islice
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
 from faunadb.fql.runtime.budget import Budget, OverBudget
@@ -35,8 +37,10 @@ from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_
 from faunadb.node.state.pending_reads import PendingReads
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
+from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.keyspace.ports import Reader
 
+DATABASES_REPORTED_MAX = 500
 _IMPORT_NOT_ENABLED = (
     "The cluster does not support imports yet. Retry when all members run the same version."
 )
@@ -112,6 +116,14 @@ class LocalReads:
     def cancel(self, query: Query) -> None:
         """Fail `query` if it is waiting for a worker or running in one."""
         self._workers.cancel(query)
+
+    def storage_by_database(self) -> list[tuple[str, int]]:
+        """Return the path and stored bytes of child databases, as many as can be read briefly."""
+        found: list[tuple[str, int]] = []
+        with self._state.kv.read() as stored, contextlib.suppress(OverBudget):
+            reader = MeteredReader(stored, lambda: 0.0)
+            found.extend(islice(usage_by_path(reader), DATABASES_REPORTED_MAX))
+        return found
 
     def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
         if (access := access_of(query)) is not Access.UNKNOWN:

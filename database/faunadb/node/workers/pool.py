@@ -62,9 +62,7 @@ _WORKER_DIED_MESSAGE = (
 
 
 def worker_cpus(cpus: set[int]) -> set[int]:
-    """Return the CPUs that workers may use: all of `cpus` but the first, unless there is only
-    one.
-    """
+    """Return the CPUs for workers: all of `cpus` but the first, unless there is only one."""
     return cpus - {min(cpus)} if len(cpus) > 1 else cpus
 
 

@@ -75,7 +75,7 @@ class StatusCollector:
         self._reports = {own_id: self._own_report()}
         self._contacted = {own_id} | {
             peer.id
-            for peer in self._member.core.configuration[1].all_peers()
+            for peer in self._member.core.configuration.value.all_peers()
             if peer.id != own_id and self._peers.send_node(peer.id, STATUS_MESSAGE_KIND, request)
         }
         self._finish_if_complete()
@@ -102,7 +102,7 @@ class StatusCollector:
         self._timeout.cancel()
         member = self._member
         status = summarize(
-            member.own_id, member.core.configuration[1], self._contacted, self._reports
+            member.own_id, member.core.configuration.value, self._contacted, self._reports
         )
         waiting, self._waiting, self._timeout = self._waiting, [], None
         self._result = self._loop.time(), status

@@ -20,7 +20,7 @@ from faunadb.disk.flusher import Flusher
 from faunadb.disk.snapshots import Snapshot
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, Log, Verdict, WriteCost
+from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.server.storage.compactor import Pause
@@ -98,7 +98,7 @@ class SnapshotManager:
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.policy.may_write(only_deletes=only_deletes)
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         return self.policy.check(cost, only_deletes=only_deletes)
 
     def has_room(self, cost: WriteCost) -> bool:

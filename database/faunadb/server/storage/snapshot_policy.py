@@ -30,7 +30,7 @@ from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, Log, LogRestart, Verdict, WriteCost
+from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.server.storage.compactor import Compactor, Pause, Step
@@ -159,19 +159,19 @@ class SnapshotPolicy:
         admission = self.admission
         return admission is None or (admission.deletes if only_deletes else admission.available > 0)
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes since the last tick. After `WAIT`, the next tick makes room."""
         if self.admission is None:
-            return Verdict.FITS
+            return SpaceVerdict.FITS
         verdict = self.admission.check(cost, only_deletes=only_deletes)
-        if verdict is Verdict.WAIT:
+        if verdict is SpaceVerdict.WAIT:
             self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
         return verdict
 
     def has_room(self, cost: WriteCost) -> bool:
         """Return whether `check` would accept any writes of this cost."""
         admission = self.admission
-        return admission is None or admission.check(cost, only_deletes=False) is Verdict.FITS
+        return admission is None or admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
 
     def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
         snapshots = self._directory.snapshots

@@ -60,6 +60,10 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     key_bytes: int = 0
     request_bytes: int = 0
 
+    @property
+    def applied_index(self) -> int:
+        return self.applied[1]
+
     def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
         """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""
         requests = [pair for pair in pairs if pair[0][:1] == REQUESTS]

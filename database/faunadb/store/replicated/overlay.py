@@ -57,7 +57,7 @@ class Overlay:
         self.last_ts = applied.last_ts
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
-        self.window = ConflictWindow(applied.applied[1])
+        self.window = ConflictWindow(applied.applied_index)
         self.dead_ranges = DeadRanges()
         self._pairs: _Pairs = {}
         self._keys = _SortedKeys()  # The keys of `_pairs`.
@@ -66,16 +66,21 @@ class Overlay:
         self._staged_count = 0  # The writes of the next transaction that `stage` has added.
         self._staged_prefixes: list[bytes] = []
 
+    @property
+    def last_index(self) -> int:
+        return self.last[1]
+
     def load(self, tail: Iterable[tuple[tuple[int, int], Payload | None]]) -> None:
         """Load the unapplied entries that a new leader inherits, as in `append`."""
         for entry, payload in tail:
             self.append(entry, payload)
-        self.window = ConflictWindow(self.last[1])
+        self.window = ConflictWindow(self.last_index)
 
     def append(self, entry: tuple[int, int], payload: Payload | None) -> None:
         """Add the next log entry. `payload` is None unless it is a DATA entry."""
-        assert entry[1] == self.last[1] + 1, "entries must be consecutive"
-        assert entry[0] >= self.last[0], "the term must not decrease"
+        (term, index), (last_term, last_index) = entry, self.last
+        assert index == last_index + 1, "entries must be consecutive"
+        assert term >= last_term, "the term must not decrease"
         self.last = entry
         for transaction in transactions_in(payload):
             self.extend(transaction)
@@ -107,7 +112,7 @@ class Overlay:
 
     def extend(self, transaction: Transaction) -> None:
         """Add a transaction to the last entry, which must not be in the log yet."""
-        index = self.last[1]
+        index = self.last_index
         assert transaction.ts > self.last_ts, "timestamps must increase in log order"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
@@ -121,7 +126,7 @@ class Overlay:
 
     def add_dead_ranges(self, effects: Effects) -> None:
         """Remember the dead ranges that a query found, except the keys written since its base."""
-        base = effects.base[1]
+        base = effects.base_index
         if self._staged_count:
             return  # The staged writes are not in the window yet, so a range could hide them.
         if effects.dead_ranges and self.window.covers(base):

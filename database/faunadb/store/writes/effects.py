@@ -68,6 +68,10 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     audit: bytes = b""
 
     @property
+    def base_index(self) -> int:
+        return self.base[1]
+
+    @property
     def read_only(self) -> bool:
         return not self.writes and not self.deferred
 

@@ -14,7 +14,7 @@ from faunadb.disk.space import (
     last_reserve_bytes,
     segment_bytes,
 )
-from faunadb.ports import Verdict, WriteCost
+from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.store.keyspace.ports import stored_bytes
 
 VOLUME = 1024 * MIB
@@ -85,8 +85,10 @@ def test_log_never_causes_a_refusal(capacity_mib: int, fill: float) -> None:
         admission = admit(volume(data, capacity=capacity, log=log_max * step // 20))
         verdict = admission.check(SMALL_WRITE, only_deletes=False)
 
-        assert verdict is Verdict.FITS or (verdict is Verdict.WAIT and admission.snapshot_due)
-    assert (Verdict.WAIT, False) == (verdict, admission.may_wait)
+        assert verdict is SpaceVerdict.FITS or (
+            verdict is SpaceVerdict.WAIT and admission.snapshot_due
+        )
+    assert (SpaceVerdict.WAIT, False) == (verdict, admission.may_wait)
 
 
 def test_two_gibibytes_hold_500_mebibytes_of_large_documents() -> None:
@@ -148,13 +150,15 @@ def test_page_splits_never_use_the_space_that_a_compaction_needs(only_deletes: b
     admission = admit(volume(data, state=Usage(data, data, data, 0)))
     smaller, larger = WriteCost(MIB, 20_000), WriteCost(2 * MIB, 40_000)
 
-    assert Verdict.FITS is admission.check(smaller, only_deletes=only_deletes)
-    assert Verdict.TOO_LARGE is admission.check(larger, only_deletes=only_deletes)
+    assert SpaceVerdict.FITS is admission.check(smaller, only_deletes=only_deletes)
+    assert SpaceVerdict.TOO_LARGE is admission.check(larger, only_deletes=only_deletes)
 
 
-@pytest.mark.parametrize(("requests", "verdict"), [(1, Verdict.FITS), (40, Verdict.THROTTLED)])
+@pytest.mark.parametrize(
+    ("requests", "verdict"), [(1, SpaceVerdict.FITS), (40, SpaceVerdict.THROTTLED)]
+)
 def test_idempotency_records_leave_room_for_the_next_snapshot(
-    requests: int, verdict: Verdict
+    requests: int, verdict: SpaceVerdict
 ) -> None:
     admission = admit(volume(LIMIT + 40 * MIB, request_bytes=requests * MIB))
 
@@ -173,16 +177,16 @@ def test_largest_transaction_is_admitted_only_if_it_fits() -> None:
     largest = WriteCost(16 * MIB, 2)
     empty, half = (admit(volume(data * MIB, capacity=104 * MIB)) for data in (0, 20))
 
-    assert Verdict.FITS is empty.check(largest, only_deletes=False)
-    assert Verdict.TOO_LARGE is half.check(largest, only_deletes=False)
-    assert Verdict.FITS is half.check(SMALL_WRITE, only_deletes=False)
+    assert SpaceVerdict.FITS is empty.check(largest, only_deletes=False)
+    assert SpaceVerdict.TOO_LARGE is half.check(largest, only_deletes=False)
+    assert SpaceVerdict.FITS is half.check(SMALL_WRITE, only_deletes=False)
 
 
 def test_delete_that_could_fill_the_disk_with_page_splits_is_too_large() -> None:
     full = admit(volume(LIMIT, state=Usage(LIMIT, LIMIT, LIMIT, 0)))
 
-    assert Verdict.FITS is full.check(WriteCost(500_000, 10_000), only_deletes=True)
-    assert Verdict.TOO_LARGE is full.check(WriteCost(5_000_000, 100_000), only_deletes=True)
+    assert SpaceVerdict.FITS is full.check(WriteCost(500_000, 10_000), only_deletes=True)
+    assert SpaceVerdict.TOO_LARGE is full.check(WriteCost(5_000_000, 100_000), only_deletes=True)
 
 
 def test_snapshot_is_not_due_unless_it_fits() -> None:

@@ -21,7 +21,7 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import (
     ApplyPaused,
-    LogCompacted,
+    EvictionAllowed,
     LogRead,
     Proposed,
     ReadLog,
@@ -109,7 +109,10 @@ def test_entries_missing_from_memory_are_applied_from_disk() -> None:
     log = [first[0], *(entry.as_stub() for entry in stored[1:6]), *stored[6:]]
     hard = HardState(Term(1), MemberId(0), Index(8))
     restarted = Core(CONFIG, ONE, nonce_of(1), restore(hard, None, log, applied=Index(2)))
-    assert (6, {ONE}) == (restarted.base.index, {p.id for p in restarted.configuration[1].voters})
+    assert (6, {ONE}) == (
+        restarted.base.index,
+        {p.id for p in restarted.configuration.value.voters},
+    )
 
     (request,) = restarted.step(Tick(0.0)).read_log
     assert ReadLog(ONE, Index(2)) == request
@@ -229,7 +232,7 @@ def test_compaction_stops_at_applied_index() -> None:
     cluster = cluster_with_leader()
     cluster.step(1, Proposed([b"x"]))
 
-    core(cluster, 1).step(LogCompacted(Index(99)))
+    core(cluster, 1).step(EvictionAllowed(Index(99)))
 
     assert core(cluster, 1).base.index == core(cluster, 1).applied == 2
     assert [3] == [entry.index for entry in core(cluster, 1).entries_after(Index(2))]
@@ -268,7 +271,7 @@ def test_force_new_cluster_commits_survivors_whole_log() -> None:
     assert alone == decode_configuration(new_entries[0].payload)
     found = restore(hard_state, None, (*tail, *new_entries), applied=Index(0), joined=True)
     survivor = Core(CoreConfig(), MemberId(2), nonce_of(2), found)
-    assert (5, alone) == (survivor.commit, survivor.configuration[1])
+    assert (5, alone) == (survivor.commit, survivor.configuration.value)
     assert [1, 2, 3, 4, 5] == [e.index for e in survivor.step(Tick(0.5)).committed]
 
 

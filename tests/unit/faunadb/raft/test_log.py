@@ -115,11 +115,11 @@ def test_compaction_keeps_unapplied_entries() -> None:
     raft_log = log(1, 2, 3, commit=2)
     raft_log.take_ready()
 
-    raft_log.compact(99)
+    raft_log.evict(99)
 
     assert raft_log.base == id_(2, 2)
     assert [3] == [e.index for e in raft_log.iter_from(3)]
-    raft_log.compact(1)  # already compacted
+    raft_log.evict(1)  # already evicted
     raft_log.check()
 
 

@@ -17,7 +17,7 @@ from faunadb.errors import TooManyPending, Unauthorized
 from faunadb.fql.auth.access_providers import AUDIENCE, global_id
 from faunadb.node.requests import Caller
 from support.jwt import token
-from support.node.cluster import Cluster, Host
+from support.node.cluster import Cluster, Host, HostDatabase
 from support.node.helpers import SECONDS, request, statuses
 
 MADE_UP = "fn" + "A" * 38
@@ -42,8 +42,9 @@ def leader() -> Host:
 
 
 def new_gate(host: Host) -> Gate:
-    member: Any = host.member
-    return Gate(member, Authenticator("secret"), KeySets(lambda: 0.0), host.clock.monotonic_s)
+    return Gate(
+        HostDatabase(host), Authenticator("secret"), KeySets(lambda: 0.0), host.clock.monotonic_s
+    )
 
 
 def authenticate(gate: Gate, secret: str) -> list[Any]:
@@ -70,9 +71,9 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
     }
     responses: list[Any] = []
 
-    async def send_all(member: Any) -> None:
-        streams = Streams(member, Limits())
-        routes = Routes(member, Authenticator("secret"), streams, KeySets(lambda: 0.0))
+    async def send_all(database: HostDatabase) -> None:
+        streams = Streams(database, Limits())
+        routes = Routes(database, Authenticator("secret"), streams, KeySets(lambda: 0.0))
         for secret in secrets:
             for method, path in ROUTES:
                 sent = {**headers, "authorization": f"Bearer {secret}"}
@@ -81,7 +82,7 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
         cluster.pump()
 
     for host in cluster.hosts:
-        asyncio.run(send_all(host.member))
+        asyncio.run(send_all(HostDatabase(host)))
 
     assert [401] * 3 * len(secrets) * len(ROUTES) == [each.status for each in responses]
     assert before == (leader.member.core.last.index, leader.member.leadership.leader.issued_us)

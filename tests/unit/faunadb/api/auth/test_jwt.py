@@ -19,7 +19,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller
 from support.jwt import published, token
 from support.node import Cluster, Host
-from support.node.cluster import START_US
+from support.node.cluster import START_US, HostDatabase
 
 NOW_S = START_US // 1_000_000
 ROOT = "https://db.fauna.com/db/yyyyyyyyyyyyy"
@@ -137,9 +137,9 @@ def test_every_endpoint_accepts_jwts(host: Host, method: str, path: str, status:
     responses: list[Any] = []
 
     async def scenario() -> None:
-        streams = Streams(host.member, Limits())
+        streams = Streams(HostDatabase(host), Limits())
         routes = Routes(
-            host.member,
+            HostDatabase(host),
             Authenticator("secret"),
             streams,
             FakeKeySets(),

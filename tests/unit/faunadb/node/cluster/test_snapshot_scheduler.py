@@ -6,7 +6,7 @@ These cover safety rule 21 in docs/internals/safety.md.
 import pytest
 
 from faunadb.node.cluster.snapshot_scheduler import (
-    COMPACT_EVERY_BYTES,
+    EVICT_EVERY_BYTES,
     GRANTED,
     PROPAGATION_S,
     WAIT_S_MAX,
@@ -62,10 +62,10 @@ def test_wait_behind_stalled_snapshot_is_bounded() -> None:
     assert [False, False, False, True] == granted
 
 
-def test_heavy_apply_load_triggers_early_compaction(one: Host) -> None:
+def test_heavy_apply_load_triggers_early_eviction(one: Host) -> None:
     """The member checks once, on the next tick, which entries it can evict from memory."""
     before = one.snapshots.ticks
-    for _ in range(COMPACT_EVERY_BYTES // 60_000 + 1):
+    for _ in range(EVICT_EVERY_BYTES // 60_000 + 1):
         one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')
     one.cluster.tick(3)
 

@@ -31,7 +31,7 @@ from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, Leader
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX
 from faunadb.node.leader.tip import KnownRequest
 from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
-from faunadb.ports import Verdict, WriteCost
+from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, Term
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
 from faunadb.store.writes.effects import Effects, ReadSet
@@ -161,9 +161,9 @@ class LeaderHarness:
     def has_just_stepped(self) -> bool:
         return False
 
-    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         fits = self.has_reserve if only_deletes else self.has_space
-        return Verdict.FITS if fits else Verdict.REFUSED
+        return SpaceVerdict.FITS if fits else SpaceVerdict.REFUSED
 
     def has_room(self, cost: WriteCost) -> bool:
         return self.has_space

@@ -147,7 +147,7 @@ def test_usage_equals_the_stored_pairs_and_falls_when_history_expires(one: Host)
         owned = [pair for pair in reader.scan(b"d", None) if pair[0][1:5] == b"\0\0\0\1"]
         assert reader.get(keys.usage_key(2)) is None
     assert stored_bytes(owned) == usage(one)
-    assert [("t", usage(one))] == one.state.storage_by_database()
+    assert [("t", usage(one))] == one.member.reads.storage_by_database()
     assert one.state.verify_hash(b"", None)
 
 

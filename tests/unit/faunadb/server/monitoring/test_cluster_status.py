@@ -36,12 +36,12 @@ def member():
     ],
 )
 def test_leader_is_that_of_the_highest_term(member, reports, connected, leader):
-    assert leader == summarize(2, member.core.configuration[1], connected, reports).leader
+    assert leader == summarize(2, member.core.configuration.value, connected, reports).leader
 
 
 def test_lag_is_measured_from_the_highest_commit_index(member):
     reports = {1: report(applied=10), 2: report(applied=7)}
-    status = summarize(2, member.core.configuration[1], {1, 2}, reports)
+    status = summarize(2, member.core.configuration.value, {1, 2}, reports)
     assert [0, 3, None] == [each.lag_entries for each in status.members]
 
 

@@ -22,7 +22,7 @@ from faunadb.disk.space import MIB, SNAPSHOT_LOG_BYTES, admit, last_reserve_byte
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SealedSegment
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import LogRestart, Verdict, WriteCost
+from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.storage.scrubber import Scrubber
@@ -360,7 +360,7 @@ def test_slow_receiver_does_not_fill_the_disk() -> None:
             harness.tick(may_start=True)
             assert snapshot.id.index == max(harness.log.compactions)
             cost = WriteCost(stored=50_000)
-            assert Verdict.WAIT is harness.manager.check(cost, only_deletes=True)
+            assert SpaceVerdict.WAIT is harness.manager.check(cost, only_deletes=True)
             harness.tick(may_start=True)
             assert snapshot.id.index < max(harness.log.compactions)
             never.set()

@@ -11,7 +11,7 @@ from faunadb.node.admin.models import AdminError
 from faunadb.node.driver import MemberDriver
 from faunadb.raft.core import Core
 from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, HardState, Index, MemberId, Term
-from faunadb.raft.events import Applied, LogCompacted, Tick
+from faunadb.raft.events import Applied, EvictionAllowed, Tick
 from faunadb.raft.records import decode_records
 from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.storage.wal_stream import open_wal_stream
@@ -54,7 +54,7 @@ def member(storage: Storage, *, compacted: int, commit: int = 60) -> MemberDrive
     applied = core.step(Tick(0.5)).committed
     assert applied[-1].index == commit
     core.step(Applied(Index(commit)))
-    core.step(LogCompacted(Index(compacted)))
+    core.step(EvictionAllowed(Index(compacted)))
     assert compacted == core.base.index
     fake_member = SimpleNamespace(core=core, identity=storage.identity())
     return cast(MemberDriver, SimpleNamespace(member=fake_member))
