@@ -35,14 +35,14 @@ def first_step(resource: Object) -> tuple[Backup, Any]:
     return backup, plan(backup, Observation(parse_cluster(resource)), env.now)
 
 
-def pods(**spec: Any) -> dict[str, Object]:
-    """Render every kind of pod. The deletion Job is rendered as if the cluster were gone."""
+def workloads(**spec: Any) -> dict[str, Object]:
+    """Render every Job and the archiver. The deletion Job is for a cluster that is gone."""
     resource = cluster(**spec)
     desired, source = Desired.from_resource(resource), parse_cluster(resource)
     assert source is not None
     backup, step = first_step(resource)
     backup = msgspec.structs.replace(backup, record=step.actions[0].record)
-    workloads = {
+    return {
         "backup": backup_job(backup, source, 60),
         "delete": delete_job(backup, None),
         "restore": restore_job(desired, RESTORE),
@@ -50,7 +50,12 @@ def pods(**spec: Any) -> dict[str, Object]:
         "inspect": inspection_job(desired, Pvc(1, "data-orders-1", "pvc", "1")),
         "archive": archive_deployment(desired, source),
     }
-    for each in workloads.values():
+
+
+def pods(**spec: Any) -> dict[str, Object]:
+    """Render every kind of pod."""
+    found = workloads(**spec)
+    for each in found.values():
         assert each["metadata"]["labels"] == each["spec"]["template"]["metadata"]["labels"]
-    templates = {name: each["spec"]["template"] for name, each in workloads.items()}
-    return {"member": member_pod(desired, IDENTITY, 1), **templates}
+    templates = {name: each["spec"]["template"] for name, each in found.items()}
+    return {"member": member_pod(Desired.from_resource(cluster(**spec)), IDENTITY, 1), **templates}

@@ -1,0 +1,429 @@
+encrypted: {archive: d1196eb5fbe8, backup: 9d4b930a6406, delete: f3b94f3de286, inspect: 02603dc3c9c5,
+  listing: 02db519f932a, restore: 6c099883af5e, validate: 5af24ea3bf56}
+minimal:
+  archive:
+    apiVersion: apps/v1
+    kind: Deployment
+    metadata:
+      annotations: {fauna.dev/template-hash: 83edd91ce610}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
+      name: orders-archive
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaCluster, name: orders, uid: 00000001-uid}
+    spec:
+      replicas: 1
+      selector:
+        matchLabels: {fauna.dev/cluster: orders, fauna.dev/component: archive}
+      strategy: {type: Recreate}
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [archive, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
+              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, '--listen=:8080',
+              '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            ports:
+            - {containerPort: 8080, name: archive}
+            readinessProbe:
+              httpGet: {path: /readyz, port: 8080}
+              periodSeconds: 5
+              timeoutSeconds: 5
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 100m, ephemeral-storage: 64Mi, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /etc/faunadb/tls, name: tls, readOnly: true}
+            - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          nodeSelector: {}
+          restartPolicy: Always
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
+          tolerations: []
+          volumes:
+          - name: tls
+            secret: {defaultMode: 288, secretName: orders-backup-tls}
+          - name: store
+            secret: {defaultMode: 288, secretName: s3}
+          - emptyDir: {sizeLimit: 32Mi}
+            name: tmp
+  backup:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/template-hash: dee2d146b929}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
+        fauna.dev/component: backup}
+      name: one-backup
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaBackup, name: one, uid: 00000007-uid}
+    spec:
+      activeDeadlineSeconds: 60
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+        - action: FailJob
+          onExitCodes:
+            containerName: faunadb
+            operator: In
+            values: [64]
+        - action: Ignore
+          onPodConditions:
+          - {status: 'True', type: DisruptionTarget}
+      podReplacementPolicy: Failed
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
+            fauna.dev/component: backup}
+        spec:
+          affinity:
+            podAntiAffinity:
+              preferredDuringSchedulingIgnoredDuringExecution:
+              - podAffinityTerm:
+                  labelSelector:
+                    matchLabels: {fauna.dev/cluster: orders, fauna.dev/role: leader}
+                  topologyKey: kubernetes.io/hostname
+                weight: 100
+              - podAffinityTerm:
+                  labelSelector:
+                    matchLabels: {fauna.dev/cluster: orders, fauna.dev/component: member}
+                  topologyKey: kubernetes.io/hostname
+                weight: 50
+          automountServiceAccountToken: false
+          containers:
+          - args: [backup, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
+              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-c0c8b954,
+              --cluster-name=default/orders, --verify=checksum, --prefer=follower, --scratch-dir=/scratch,
+              '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 50m, ephemeral-storage: 64Mi, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /etc/faunadb/tls, name: tls, readOnly: true}
+            - {mountPath: /scratch, name: scratch}
+            - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          nodeSelector: {}
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
+          tolerations: []
+          volumes:
+          - name: tls
+            secret: {defaultMode: 288, secretName: orders-backup-tls}
+          - emptyDir: {}
+            name: scratch
+          - name: store
+            secret: {defaultMode: 288, secretName: s3}
+          - emptyDir: {sizeLimit: 32Mi}
+            name: tmp
+      ttlSecondsAfterFinished: 604800
+  delete:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/template-hash: a1886e459f86}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
+        fauna.dev/component: delete}
+      name: one-delete
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaBackup, name: one, uid: 00000007-uid}
+    spec:
+      activeDeadlineSeconds: 900
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+        - action: FailJob
+          onExitCodes:
+            containerName: faunadb
+            operator: In
+            values: [64]
+        - action: Ignore
+          onPodConditions:
+          - {status: 'True', type: DisruptionTarget}
+      podReplacementPolicy: Failed
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
+            fauna.dev/component: delete}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [delete-backup, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --backup-id=one-c0c8b954,
+              '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 50m, ephemeral-storage: 64Mi, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          terminationGracePeriodSeconds: 10
+          volumes:
+          - name: store
+            secret: {defaultMode: 288, secretName: s3}
+          - emptyDir: {sizeLimit: 32Mi}
+            name: tmp
+      ttlSecondsAfterFinished: 604800
+  inspect:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 5369750d89b7}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: inspect}
+      name: orders-inspect-48c268cd
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaCluster, name: orders, uid: 00000001-uid}
+    spec:
+      backoffLimit: 3
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: inspect}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [inspect, --summary, /var/lib/faunadb]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 500m, ephemeral-storage: 64Mi, memory: 1Gi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /var/lib/faunadb, name: data, readOnly: true}
+          enableServiceLinks: false
+          imagePullSecrets: []
+          nodeSelector: {}
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          tolerations: []
+          volumes:
+          - name: data
+            persistentVolumeClaim: {claimName: data-orders-1, readOnly: false}
+      ttlSecondsAfterFinished: 600
+  listing:
+    apiVersion: v1
+    kind: Pod
+    metadata:
+      generateName: fauna-list-backups-
+      labels: {fauna.dev/component: listing}
+    spec:
+      activeDeadlineSeconds: 60
+      automountServiceAccountToken: false
+      containers:
+      - args: [list-backups, '--store=s3://backups', --credentials-dir=/etc/faunadb/store, --json]
+        image: faunadb:latest
+        imagePullPolicy: IfNotPresent
+        name: faunadb
+        resources:
+          limits: {cpu: 500m, memory: 1Gi}
+          requests: {cpu: 50m, ephemeral-storage: 64Mi, memory: 256Mi}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop: [ALL]
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
+      enableServiceLinks: false
+      imagePullSecrets: []
+      nodeSelector: {}
+      restartPolicy: Never
+      securityContext:
+        fsGroupChangePolicy: OnRootMismatch
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      terminationGracePeriodSeconds: 1
+      tolerations: []
+      volumes:
+      - name: store
+        secret: {defaultMode: 292, secretName: s3}
+  restore:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 31eae4d6b3f5}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
+      name: r
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaCluster, name: orders, uid: 00000001-uid}
+    spec:
+      activeDeadlineSeconds: 3600
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+        - action: FailJob
+          onExitCodes:
+            containerName: faunadb
+            operator: In
+            values: [64, 78]
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [restore, '--store=s3://backups', --from-cluster-id=c, --backup-id=b, --data-dir=/var/lib/faunadb,
+              --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 500m, ephemeral-storage: 64Mi, memory: 1Gi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /var/lib/faunadb, name: data}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          volumes:
+          - name: data
+            persistentVolumeClaim: {claimName: data-orders-1}
+          - emptyDir: {sizeLimit: 256Mi}
+            name: tmp
+  validate:
+    apiVersion: batch/v1
+    kind: Job
+    metadata:
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 6b4fbdfbfc6a}
+      labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
+      name: r
+      namespace: default
+      ownerReferences:
+      - {apiVersion: fauna.dev/v1alpha1, controller: true, kind: FaunaCluster, name: orders, uid: 00000001-uid}
+    spec:
+      activeDeadlineSeconds: 3600
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+        - action: FailJob
+          onExitCodes:
+            containerName: faunadb
+            operator: In
+            values: [64, 78]
+      template:
+        metadata:
+          labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: restore}
+        spec:
+          automountServiceAccountToken: false
+          containers:
+          - args: [restore, '--store=s3://backups', --from-cluster-id=c, --backup-id=b, --data-dir=/var/lib/faunadb,
+              --cluster-id=c, --incarnation=1, --member-id=1, --name=orders-1.orders-members.default.svc,
+              --dry-run]
+            image: faunadb:latest
+            imagePullPolicy: IfNotPresent
+            name: faunadb
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 500m, ephemeral-storage: 64Mi, memory: 1Gi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            terminationMessagePolicy: FallbackToLogsOnError
+            volumeMounts:
+            - {mountPath: /var/lib/faunadb, name: data}
+            - {mountPath: /tmp, name: tmp}
+          enableServiceLinks: false
+          restartPolicy: Never
+          securityContext:
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+            seccompProfile: {type: RuntimeDefault}
+          volumes:
+          - emptyDir: {sizeLimit: 64Mi}
+            name: data
+          - emptyDir: {sizeLimit: 256Mi}
+            name: tmp
+scheduled: {archive: 25610ef2f38d, backup: 5ae000600067, delete: 8e6bee18db38, inspect: de83a2c52c48,
+  listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
+templated: {archive: 0d96289d9617, backup: 47a8b72c9839, delete: c27139f37a51, inspect: b4976f7fbbb8,
+  listing: 41295feeac66, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
+volume: {archive: 5575bf8498e6, backup: eef0017b2eb4, delete: c7211bf853a6, inspect: 02603dc3c9c5, listing: aab2689a7652,
+  restore: 8cb2f40c942c, validate: 0e385b57e40c}
