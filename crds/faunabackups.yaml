@@ -1,5 +1,5 @@
 # The FaunaBackup custom resource. Run `make references` after changing it.
-# A test checks that the defaults match operator/fauna_operator/controllers/backup/model.py.
+# A test checks that the defaults match operator/fauna_operator/model/backups.py.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

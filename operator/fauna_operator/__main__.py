@@ -14,7 +14,7 @@ import uvloop
 
 from fauna_operator.clients.admin_api import AdminClient, AdminSession
 from fauna_operator.clients.kube import Kube, connect
-from fauna_operator.controllers.cluster.observe import observe
+from fauna_operator.controllers.cluster.observe.observe import observe
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.errors import OperatorError
 from fauna_operator.manager.leader_election import LeaseLost

@@ -19,8 +19,8 @@ import msgspec
 
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, error_message
 from fauna_operator.model import MemberResponse
+from fauna_operator.model.names import ADMIN_PORT
 from fauna_operator.pki import KeyPair, client_context, issue
-from fauna_operator.render.names import ADMIN_PORT
 
 STATUS_TIMEOUT_S = 2.0
 CHANGE_TIMEOUT_S = 10.0  # the response to a change is sent only after it has committed

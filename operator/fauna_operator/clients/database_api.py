@@ -16,7 +16,7 @@ import msgspec
 
 from fauna_operator.clients.admin_api import AdminSession, bracketed
 from fauna_operator.errors import Refused, Stale, Unreachable, error_message
-from fauna_operator.render.names import CLIENT_PORT
+from fauna_operator.model.names import CLIENT_PORT
 
 TIMEOUT_S = 30.0  # a schema change runs in a worker process, which may have to start first
 RESPONSE_BYTES_MAX = 2 * 1024 * 1024  # a tenant controls the size, and decoding multiplies it

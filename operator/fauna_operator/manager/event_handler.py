@@ -10,8 +10,8 @@ from typing import Any
 
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.backup.reconciler import is_finished
+from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.model.restores import ACCEPTED
-from fauna_operator.render.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.reconciler import Key
 from fauna_operator.runtime.workqueue import WorkQueue

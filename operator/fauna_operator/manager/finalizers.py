@@ -9,13 +9,13 @@ in the store.
 import logging
 
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.backup import model as backup
 from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
+from fauna_operator.model import backups
 
 log = logging.getLogger(__name__)
 
-FINALIZERS = {backup.KIND: backup.FINALIZER, database.KIND: database.FINALIZER}
+FINALIZERS = {backups.KIND: backups.FINALIZER, database.KIND: database.FINALIZER}
 
 
 async def remove_finalizers_in_terminating_namespaces(

@@ -23,7 +23,7 @@ from fauna_operator.manager.event_handler import (
     EventHandler,
 )
 from fauna_operator.manager.watchdog import Watchdog
-from fauna_operator.render.names import CLUSTER, GROUP
+from fauna_operator.model.names import CLUSTER, GROUP
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.settings import Settings
 

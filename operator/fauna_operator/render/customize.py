@@ -17,10 +17,9 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Spec
+from fauna_operator.model import Spec, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import quantity
-from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 

@@ -8,8 +8,7 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import ClusterIdentity, Desired
-from fauna_operator.render import names
+from fauna_operator.model import ClusterIdentity, Desired, names
 
 Manifest = dict[str, Any]
 

@@ -2,9 +2,8 @@
 
 from typing import Any
 
-from fauna_operator.model import Desired, Pvc
+from fauna_operator.model import Desired, Pvc, names
 from fauna_operator.model.containers import CONTAINER
-from fauna_operator.render import names
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.pods import DATA_DIR
 from fauna_operator.render.security import container_security_context, pod_security_context

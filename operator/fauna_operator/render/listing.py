@@ -7,9 +7,8 @@ often usable only from there. The pod has no cluster label, so the operator igno
 from collections.abc import Sequence
 from typing import Any
 
-from fauna_operator.model import Spec
+from fauna_operator.model import Spec, names
 from fauna_operator.model.containers import CONTAINER
-from fauna_operator.render import names
 from fauna_operator.render.customize import customize, is_customized, pod_template
 from fauna_operator.render.pods import job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context

@@ -2,9 +2,8 @@
 
 from typing import Any
 
-from fauna_operator.model import Desired
+from fauna_operator.model import Desired, names
 from fauna_operator.model.desired import ServiceOptions, quorum
-from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 

@@ -12,8 +12,7 @@ from a pod's own node.
 from dataclasses import dataclass
 from typing import Any
 
-from fauna_operator.model import Desired
-from fauna_operator.render import names
+from fauna_operator.model import Desired, names
 
 Manifest = dict[str, Any]
 

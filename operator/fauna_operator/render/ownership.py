@@ -11,7 +11,7 @@ may write that kind of object, because such a user can also edit the genuine one
 from collections.abc import Mapping
 from typing import Any
 
-from fauna_operator.render import names
+from fauna_operator.model import names
 
 Object = Mapping[str, Any]
 

@@ -8,11 +8,10 @@ By default, pods satisfy the "restricted" Pod Security Standard and have no serv
 
 from typing import Any
 
-from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
-from fauna_operator.render import names
 from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template
 from fauna_operator.render.security import container_security_context, pod_security_context
 

@@ -11,11 +11,10 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
-from fauna_operator.render import names
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR

@@ -10,8 +10,7 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired, Spec, TemplateHistory
-from fauna_operator.render import names
+from fauna_operator.model import Desired, Spec, TemplateHistory, names
 from fauna_operator.render.ownership import is_owned_by
 
 Manifest = dict[str, Any]

@@ -28,11 +28,11 @@ from fauna_operator.model import (
     RotateCa,
     TransferLeadership,
     UpdateRestoreStatus,
+    names,
 )
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.desired import quantity
 from fauna_operator.model.problems import PERSISTENT_REASONS
-from fauna_operator.render import names
 from fauna_operator.render.restores import is_automatic
 
 CONTROLLER = "fauna.dev/fauna-operator"

@@ -19,9 +19,8 @@ from fauna_operator.errors import (
     Stale,
     Unreachable,
 )
-from fauna_operator.model import Spec
+from fauna_operator.model import Spec, names
 from fauna_operator.model.problems import creation_failure
-from fauna_operator.render import names
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
 from fauna_operator.render.restrictions import RESTRICTIONS
 

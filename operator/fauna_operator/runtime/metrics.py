@@ -17,10 +17,10 @@ from typing import Any
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.restores import COMPLETED, PENDING
-from fauna_operator.render import names
 from fauna_operator.render.restores import is_automatic
 
 Key = tuple[str, str]  # namespace, name

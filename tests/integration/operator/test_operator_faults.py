@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
 from support.k8s.fake_admin_api import FakeAdminApi, fake_admin_api
 from support.k8s.fake_cluster import NAME, ClusterEnvironment, conditions, resource

@@ -10,18 +10,12 @@ import msgspec
 import pytest
 
 from fauna_operator import pki
-from fauna_operator.controllers.backup.model import (
-    FINALIZER,
-    Backup,
-    Observation,
-    PersistRecord,
-    Record,
-    SourceCluster,
-)
+from fauna_operator.controllers.backup.model import Observation, PersistRecord
 from fauna_operator.controllers.backup.observe import parse_job
 from fauna_operator.controllers.backup.plan import plan
-from fauna_operator.controllers.backup.render import backup_job, delete_job
+from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.stores import BackupStore, VolumeStore
+from fauna_operator.render.backups import backup_job, delete_job
 from support.process.cluster import Cluster, run_program
 
 pytestmark = pytest.mark.process

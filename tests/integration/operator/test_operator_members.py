@@ -18,8 +18,7 @@ import pytest
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import MemberResponse
-from fauna_operator.render import names
+from fauna_operator.model import MemberResponse, names
 from faunadb_sim.linearizable import check
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, conditions, resource
 from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster

@@ -7,7 +7,7 @@ with the recovery arguments that the operator renders.
 import msgspec
 import pytest
 
-from fauna_operator.controllers.cluster.plan.recovery import complete_restore, recover
+from fauna_operator.controllers.cluster.plan.restore.recovery import complete_restore, recover
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import (
     ClusterIdentity,

@@ -25,7 +25,7 @@ from aiohttp import web
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Kube, Object, connect
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, ClusterEnvironment
 

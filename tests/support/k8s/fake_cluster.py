@@ -17,14 +17,20 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.cluster.parse import stored_root_secrets
+from fauna_operator.controllers.cluster.observe.parse import stored_root_secrets
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
+from fauna_operator.model import (
+    Configuration,
+    ConfigurationId,
+    MemberResponse,
+    Peer,
+    Progress,
+    names,
+)
 from fauna_operator.model.observed import Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets
 from fauna_operator.pki import KeyPair
-from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 
 NAMESPACE, NAME = "default", "orders"

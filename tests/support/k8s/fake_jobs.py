@@ -12,11 +12,11 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.backup.model import FINALIZER
 from fauna_operator.errors import Refused, Stale
+from fauna_operator.model import names
+from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer
 
 NAMESPACE, CLUSTER = "default", "orders"

@@ -20,10 +20,16 @@ from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
+from fauna_operator.model import (
+    Configuration,
+    ConfigurationId,
+    MemberResponse,
+    Peer,
+    Progress,
+    names,
+)
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
-from fauna_operator.render import names
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
 

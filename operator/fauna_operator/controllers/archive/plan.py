@@ -12,20 +12,15 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import (
-    COMPLETED,
-    FAILED,
-    TERMINAL_PHASES,
-    SourceCluster,
-)
-from fauna_operator.controllers.backup.render import archive_deployment, tls_secret
 from fauna_operator.model import Apply, Authorities, Certificate, Delete, Desired
+from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES, SourceCluster
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.names import TEMPLATE_HASH
 from fauna_operator.model.problems import Problem
+from fauna_operator.render.backups import archive_deployment, tls_secret
 from fauna_operator.render.customize import template_error
-from fauna_operator.render.names import TEMPLATE_HASH
 
 Manifest = dict[str, Any]
 

@@ -10,10 +10,10 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.act import Actor
 from fauna_operator.controllers.archive.observe import observe
 from fauna_operator.controllers.archive.plan import IssueBackupCertificate, plan, updated_status
-from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired
 from fauna_operator.model.problems import Problem
+from fauna_operator.render.backups import tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.reconciler import Key, Reconciler
 

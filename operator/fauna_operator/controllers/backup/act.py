@@ -11,23 +11,25 @@ import msgspec
 
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.model import (
+    Action,
+    AddFinalizer,
+    PersistRecord,
+    RemoveFinalizer,
+)
+from fauna_operator.controllers.backup.status import status
+from fauna_operator.errors import OperatorError
+from fauna_operator.model import names
+from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.backups import (
     COMPLETED,
     FAILED,
     FINALIZER,
     KIND,
-    Action,
-    AddFinalizer,
     Backup,
-    PersistRecord,
     Record,
-    RemoveFinalizer,
     SavedRecord,
     with_pod_settings,
 )
-from fauna_operator.controllers.backup.status import status
-from fauna_operator.errors import OperatorError
-from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.render import names
 from fauna_operator.runtime.events import Event, event_manifest
 
 

@@ -12,15 +12,7 @@ import msgspec
 
 from fauna_operator.clients.diagnosis import diagnose_job
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.backup.model import (
-    KIND,
-    TERMINAL_PHASES,
-    Backup,
-    JobState,
-    Observation,
-    SourceCluster,
-)
-from fauna_operator.controllers.backup.render import tls_secret
+from fauna_operator.controllers.backup.model import JobState, Observation
 from fauna_operator.controllers.job.outcome import (
     blocked_hash,
     external_failure,
@@ -29,10 +21,11 @@ from fauna_operator.controllers.job.outcome import (
     success_message,
 )
 from fauna_operator.errors import Refused, Stale
-from fauna_operator.model import Desired
+from fauna_operator.model import Desired, names
+from fauna_operator.model.backups import KIND, TERMINAL_PHASES, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition, has_foreign_status, has_quorum
 from fauna_operator.model.containers import termination
-from fauna_operator.render import names
+from fauna_operator.render.backups import tls_secret
 from fauna_operator.render.customize import pod_template, template_error
 from fauna_operator.render.ownership import (
     belongs_to_cluster,

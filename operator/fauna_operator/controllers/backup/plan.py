@@ -13,23 +13,20 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.backup.model import (
-    TERMINAL_PHASES,
-    VERIFY_LEVELS,
     Action,
     AddFinalizer,
-    Backup,
     BackupPlan,
     JobState,
     Observation,
     PersistRecord,
     RemoveFinalizer,
-    with_pod_settings,
 )
-from fauna_operator.controllers.backup.render import backup_job, delete_job
 from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.backups import TERMINAL_PHASES, VERIFY_LEVELS, Backup, with_pod_settings
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.render.backups import backup_job, delete_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restrictions import RESTRICTIONS
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED, DELETING, FAILED, Backup, Record
 from fauna_operator.model.actions import Blocked
+from fauna_operator.model.backups import COMPLETED, DELETING, FAILED, Backup, Record
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.problems import PERSISTENT_REASONS
 

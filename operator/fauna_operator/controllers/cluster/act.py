@@ -44,11 +44,12 @@ from fauna_operator.model import (
     StoreRootSecrets,
     TransferLeadership,
     UpdateRestoreStatus,
+    names,
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render import is_up_to_date, names
+from fauna_operator.render import is_up_to_date
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time

@@ -25,16 +25,15 @@ from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster.act import Actor, write_status
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
-from fauna_operator.controllers.cluster.observe import observe, requery_members
+from fauna_operator.controllers.cluster.observe.observe import observe, requery_members
+from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
+from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
-from fauna_operator.controllers.cluster.root_secret_status import unconfirmed_members
-from fauna_operator.controllers.cluster.status import UNOBSERVED, status, unobserved_status
-from fauna_operator.controllers.cluster.template_check import TemplateCheck
-from fauna_operator.controllers.cluster.timers import Timers
+from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
+from fauna_operator.controllers.cluster.status.status import UNOBSERVED, status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale
-from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan
+from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan, names
 from fauna_operator.model.problems import QUOTA_EXCEEDED
-from fauna_operator.render import names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.events import EventRecorder
 from fauna_operator.runtime.metrics import Metrics

@@ -35,7 +35,7 @@ from fauna_operator.controllers.database.model import (
     WriteDatabase,
 )
 from fauna_operator.errors import Refused, Stale
-from fauna_operator.render import names
+from fauna_operator.model import names
 
 CREATE_DATABASE = "Database.create(Object.assign({ name: name }, settings)).name"
 UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"

@@ -10,9 +10,8 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Blocked
+from fauna_operator.model import Blocked, names
 from fauna_operator.model.desired import quantity, seconds
-from fauna_operator.render import names
 
 KIND = "FaunaDatabase"
 FINALIZER = f"{names.GROUP}/delete-database"

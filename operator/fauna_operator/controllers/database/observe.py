@@ -8,7 +8,7 @@ from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.observe import is_terminating
-from fauna_operator.controllers.cluster.parse import (
+from fauna_operator.controllers.cluster.observe.parse import (
     is_part_of,
     is_ready,
     stored_root_secrets,
@@ -30,9 +30,8 @@ from fauna_operator.controllers.database.model import (
     SchemaDiff,
 )
 from fauna_operator.errors import Refused
-from fauna_operator.model import Blocked, Desired
+from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render import names
 from fauna_operator.render.ownership import if_own, is_owned_by
 
 SETTINGS_QUERY = """

@@ -15,10 +15,10 @@ Kubernetes stops native sidecars (init containers with `restartPolicy: Always`) 
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
+from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, container_status, termination
 from fauna_operator.model.problems import Problem, pod_problem
-from fauna_operator.render import names
 
 Object = Mapping[str, Any]
 Manifest = dict[str, Any]

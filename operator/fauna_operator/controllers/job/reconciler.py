@@ -3,7 +3,7 @@
 import logging
 
 from fauna_operator.controllers.job.outcome import cleanup
-from fauna_operator.render import names
+from fauna_operator.model import names
 from fauna_operator.render.ownership import has_operator_owner
 from fauna_operator.runtime.reconciler import Reconciler
 

@@ -18,11 +18,11 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED as BACKUP_COMPLETED
-from fauna_operator.controllers.backup.model import FAILED as BACKUP_FAILED
-from fauna_operator.controllers.backup.model import Backup
 from fauna_operator.controllers.cluster.plan.fencing import updated_restore_status
-from fauna_operator.model import Desired, Job
+from fauna_operator.model import Desired, Job, names
+from fauna_operator.model.backups import COMPLETED as BACKUP_COMPLETED
+from fauna_operator.model.backups import FAILED as BACKUP_FAILED
+from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import Bootstrap, BootstrapRestore
@@ -45,7 +45,6 @@ from fauna_operator.model.restores import (
     RestoreRequest,
     RestoreStatus,
 )
-from fauna_operator.render import names
 from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import RestoreJobSpec, trial_job

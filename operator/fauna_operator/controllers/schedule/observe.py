@@ -1,13 +1,13 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
 from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes, Object
-from fauna_operator.controllers.backup.model import KIND, Backup
 from fauna_operator.controllers.backup.observe import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
+from fauna_operator.model import names
+from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.dates import epoch
-from fauna_operator.render import names
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
 

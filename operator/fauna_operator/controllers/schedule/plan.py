@@ -13,18 +13,18 @@ from typing import Any, Literal
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED, KIND, BackupSpec
 from fauna_operator.controllers.schedule.cron import MINUTE_S, CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.retention import (
     Retention,
     ScheduledBackup,
     backups_to_delete,
 )
+from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.backups import COMPLETED, KIND, BackupSpec
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
-from fauna_operator.render import names
 
 SCHEDULE_KIND = "FaunaScheduledBackup"
 MISSED_MAX = 1_000  # the most missed runs that one reconcile counts

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED, FAILED, TERMINAL_PHASES
+from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.desired import seconds
 

@@ -18,9 +18,9 @@ from fauna_operator.controllers.database.model import Database
 from fauna_operator.controllers.database.observe import Observer
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
+from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.stores import BackupStore
-from fauna_operator.render import names
 from fauna_operator.render.restrictions import RESTRICTIONS
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.reconciler import Reconciler

@@ -10,9 +10,8 @@ import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
-from fauna_operator.model import Desired
+from fauna_operator.model import Desired, names
 from fauna_operator.model.containers import container_spec
-from fauna_operator.render import names
 from fauna_operator.render.network_policy import OPERATOR_LOCATION, network_policy
 from support.chart import of_kind, render
 from support.k8s import fake_cluster

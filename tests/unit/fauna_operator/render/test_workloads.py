@@ -12,8 +12,7 @@ from typing import Any
 
 import yaml
 
-from fauna_operator.model import Desired
-from fauna_operator.render import names
+from fauna_operator.model import Desired, names
 from fauna_operator.render.listing import listing_pod
 from support.k8s.rendered_pods import cluster, workloads
 

@@ -13,7 +13,7 @@ import pytest
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
 from fauna_operator.manager.event_handler import ALL_CLUSTERS, EventHandler
-from fauna_operator.render import names
+from fauna_operator.model import names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, LIST_AGE_S_MAX, ChangeTracker
 from fauna_operator.runtime.workqueue import WorkQueue
 from support.k8s.fake_cluster import (

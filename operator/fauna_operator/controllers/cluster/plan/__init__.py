@@ -18,18 +18,16 @@ import msgspec
 
 from fauna_operator.controllers.cluster.plan import (
     adoption,
-    base_backup,
     certificates,
     hibernation,
     identity,
     membership,
-    recovery,
     replacement,
     resources,
     rollout,
     root_secret,
-    total_loss,
 )
+from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
 

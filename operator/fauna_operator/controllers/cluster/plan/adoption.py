@@ -32,10 +32,11 @@ from fauna_operator.model import (
     PersistIdentity,
     Pvc,
     RestoreOrigin,
+    names,
 )
 from fauna_operator.model.actions import Notice
 from fauna_operator.model.identity import IdentityMismatch, merge
-from fauna_operator.render import names, pvc_annotations
+from fauna_operator.render import pvc_annotations
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.inspection import inspection_job
 

@@ -15,7 +15,7 @@ from fauna_operator.controllers.cluster import ca_rotation
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Annotate, Authorities, RotateCa
 from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
-from fauna_operator.render.names import CERTIFICATE_REFRESH
+from fauna_operator.model.names import CERTIFICATE_REFRESH
 
 
 def refresh_certificates(view: View) -> Outcome:

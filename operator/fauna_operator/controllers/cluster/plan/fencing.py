@@ -13,6 +13,7 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
+from fauna_operator.model.names import QUARANTINED
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
     FAILED,
@@ -21,7 +22,6 @@ from fauna_operator.model.restores import (
     RestoreRequest,
     RestoreStatus,
 )
-from fauna_operator.render.names import QUARANTINED
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
 # docs/internals/safety.md).

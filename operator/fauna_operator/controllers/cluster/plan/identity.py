@@ -19,9 +19,10 @@ from fauna_operator.model import (
     MemberResponse,
     PersistIdentity,
     Pvc,
+    names,
 )
 from fauna_operator.model.identity import IdentityMismatch, merge
-from fauna_operator.render import identity_config_map, names, pvc_annotations
+from fauna_operator.render import identity_config_map, pvc_annotations
 
 
 def ensure_identity(view: View) -> Outcome:

@@ -32,6 +32,7 @@ from fauna_operator.model.actions import Notice
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
+from fauna_operator.model.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
 from fauna_operator.model.observed import Manifest
 from fauna_operator.model.problems import SIDECAR_NOT_READY
 from fauna_operator.render import (
@@ -43,7 +44,6 @@ from fauna_operator.render import (
     services,
     template_hash,
 )
-from fauna_operator.render.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
 from fauna_operator.render.network_policy import network_policy, network_policy_name
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent

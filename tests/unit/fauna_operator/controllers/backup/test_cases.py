@@ -17,15 +17,9 @@ import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.backup.model import (
-    FINALIZER,
-    Backup,
-    JobState,
-    Observation,
-    Record,
-    SourceCluster,
-)
+from fauna_operator.controllers.backup.model import JobState, Observation
 from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.dates import iso
 from fauna_operator.model.stores import BackupStore, S3Store
 from support.k8s.fake_jobs import CLUSTER_ID, backup, result

@@ -11,9 +11,9 @@ import pytest
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
+from fauna_operator.model import names
 from fauna_operator.model.containers import container_spec
 from fauna_operator.model.desired import quantity
-from fauna_operator.render import names
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,

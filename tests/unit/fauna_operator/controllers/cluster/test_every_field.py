@@ -16,8 +16,8 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.model import Desired
-from fauna_operator.render import names, template_hash
+from fauna_operator.model import Desired, names
+from fauna_operator.render import template_hash
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,

@@ -11,7 +11,7 @@ import pytest
 
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s import fake_restore
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (

@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     MISSING_CLASS,

@@ -18,8 +18,8 @@ from fauna_operator.model import (
     Inventory,
     Observed,
     Pod,
+    names,
 )
-from fauna_operator.render import names
 from fauna_operator.runtime.events import EventRecorder
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (

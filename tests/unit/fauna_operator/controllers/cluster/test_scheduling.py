@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     NAME,

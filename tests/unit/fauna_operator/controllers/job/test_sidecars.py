@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from fauna_operator.controllers.backup.observe import parse_job
-from fauna_operator.controllers.cluster import parse
+from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.job.outcome import cleanup
 from fauna_operator.controllers.job.reconciler import JobReconciler
-from fauna_operator.render import names
+from fauna_operator.model import names
 from support.k8s.fake_jobs import BackupEnvironment
 
 Object = dict[str, Any]

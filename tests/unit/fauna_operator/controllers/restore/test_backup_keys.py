@@ -9,11 +9,12 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.backup import plan as backup_plan
-from fauna_operator.controllers.backup import render
-from fauna_operator.controllers.backup.model import Backup, Observation, SourceCluster
+from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreRequest
+from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.render import backups
 from fauna_operator.render.listing import listing_pod
 from fauna_operator.render.restores import auto_restore
 from fauna_operator.render.stores import KEYS_DIR
@@ -99,9 +100,9 @@ def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) ->
 def test_backup_and_archiver_get_the_keys_but_deletion_and_listing_do_not() -> None:
     done, cluster = completed(ENCRYPTED), source_cluster()
 
-    assert "keys" == key_secret(render.backup_job(done, cluster, 60))
-    assert "keys" == key_secret(render.archive_deployment(desired(ENCRYPTED), cluster))
-    assert "" == key_secret(render.delete_job(done))
+    assert "keys" == key_secret(backups.backup_job(done, cluster, 60))
+    assert "keys" == key_secret(backups.archive_deployment(desired(ENCRYPTED), cluster))
+    assert "" == key_secret(backups.delete_job(done))
     assert "" == key_secret(listing_pod(desired(ENCRYPTED).spec, [], 60))
 
 

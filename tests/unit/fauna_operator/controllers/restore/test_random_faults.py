@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from fauna_operator.errors import OperatorError
+from fauna_operator.model import names
 from fauna_operator.model.restores import TERMINAL_PHASES
-from fauna_operator.render import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.fake_restore import (

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.backup.model import Backup
 from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
+from fauna_operator.model.backups import Backup
 from fauna_operator.model.restores import ExternalBackup, RestoreSpec
 from fauna_operator.model.stores import BackupStore, S3Store, StoreCredentials
 from fauna_operator.render import member_pod

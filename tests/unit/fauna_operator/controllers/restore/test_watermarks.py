@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.controllers.cluster.status import status
-from fauna_operator.controllers.cluster.timers import Timers
+from fauna_operator.controllers.cluster.observe.timers import Timers
+from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.model import (
     Configuration,
     ConfigurationId,

@@ -19,8 +19,8 @@ from fauna_operator.controllers.schedule.retention import (
     backups_to_delete,
 )
 from fauna_operator.errors import OperatorError
+from fauna_operator.model import names
 from fauna_operator.model.dates import iso
-from fauna_operator.render import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, backup, new_environment
 

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from fauna_operator.controllers.cluster.timers import Timers
+from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.model import (
     Configuration,
     ConfigurationId,

@@ -7,8 +7,8 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
-from fauna_operator.controllers.cluster.operation import current_operation
-from fauna_operator.controllers.cluster.root_secret_status import root_secret_ready
+from fauna_operator.controllers.cluster.status.operation import current_operation
+from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
 from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition, readiness

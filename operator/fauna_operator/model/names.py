@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired
+from fauna_operator.model.desired import Desired
 
 GROUP = "fauna.dev"
 API_VERSION = f"{GROUP}/v1alpha1"

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from fauna_operator.controllers.cluster.plan.recovery import complete_restore, recover
+from fauna_operator.controllers.cluster.plan.restore.recovery import complete_restore, recover
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     ClusterIdentity,

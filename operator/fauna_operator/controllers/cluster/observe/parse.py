@@ -27,6 +27,7 @@ from fauna_operator.model import (
     Pod,
     Pvc,
     Watermark,
+    names,
 )
 from fauna_operator.model.certificates import CertificateUser
 from fauna_operator.model.conditions import find_condition
@@ -45,7 +46,7 @@ from fauna_operator.model.root_secrets import (
     parse_root_secrets,
 )
 from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render import decode_identity, names
+from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import belongs_to_cluster
 
 Object = Mapping[str, Any]

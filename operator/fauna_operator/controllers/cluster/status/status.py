@@ -11,21 +11,21 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.ca_rotation import tls_status
-from fauna_operator.controllers.cluster.conditions import (
+from fauna_operator.controllers.cluster.status.conditions import (
     condition_states,
     is_reachable,
     members_with_volumes,
     phase,
 )
-from fauna_operator.controllers.cluster.operation import current_operation
-from fauna_operator.controllers.cluster.root_secret_status import root_secret_fields
+from fauna_operator.controllers.cluster.status.operation import current_operation
+from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.names import CLUSTER, COMPONENT
 from fauna_operator.render import template_hash
-from fauna_operator.render.names import CLUSTER, COMPONENT
 
 Status = dict[str, Any]
 

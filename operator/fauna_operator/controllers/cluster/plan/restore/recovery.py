@@ -26,13 +26,14 @@ from fauna_operator.controllers.cluster.plan.fencing import (
     stop_pod,
     wait_for,
 )
-from fauna_operator.controllers.cluster.plan.survivors import select_and_fence
-from fauna_operator.controllers.cluster.plan.total_loss import is_total_loss
+from fauna_operator.controllers.cluster.plan.restore.survivors import select_and_fence
+from fauna_operator.controllers.cluster.plan.restore.total_loss import is_total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
 from fauna_operator.model.dates import iso
 from fauna_operator.model.identity import RestoreOrigin
+from fauna_operator.model.names import RESTORE
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
     ACCEPTED,
@@ -47,7 +48,6 @@ from fauna_operator.model.restores import (
     RestoreRequest,
 )
 from fauna_operator.render.customize import SUPERSEDED, supersedes
-from fauna_operator.render.names import RESTORE
 from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
 
 

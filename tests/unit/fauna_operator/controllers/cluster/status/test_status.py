@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from fauna_operator.controllers.cluster.plan import RULES
-from fauna_operator.controllers.cluster.status import status
+from fauna_operator.controllers.cluster.status.status import status
 from fauna_operator.model import (
     Action,
     Annotate,

@@ -9,7 +9,7 @@ import pytest
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.act import Actor
-from fauna_operator.controllers.cluster.observe import observe
+from fauna_operator.controllers.cluster.observe.observe import observe
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
@@ -22,8 +22,8 @@ from fauna_operator.model import (
     Node,
     Observed,
     TransferLeadership,
+    names,
 )
-from fauna_operator.render import names
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
 

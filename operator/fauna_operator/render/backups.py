@@ -8,12 +8,11 @@ Exit code 64 means invalid arguments, so it fails the Job without a retry.
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from fauna_operator.controllers.backup.model import KIND, Backup, Record, SourceCluster
-from fauna_operator.model import Desired
+from fauna_operator.model import Desired, names
+from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
-from fauna_operator.render import names
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context

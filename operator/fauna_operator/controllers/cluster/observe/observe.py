@@ -18,8 +18,8 @@ from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_job, diagnose_pod
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.cluster import parse
-from fauna_operator.controllers.cluster.observe_recovery import with_recovery_objects
+from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.outcome import blocked_hash, job_pods
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
@@ -31,11 +31,12 @@ from fauna_operator.model import (
     Observed,
     Pod,
     RestoreRequest,
+    names,
 )
 from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render import names, parse_template_history
+from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_owned_by
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again

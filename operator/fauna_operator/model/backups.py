@@ -1,0 +1,225 @@
+"""The spec and the persisted record of a FaunaBackup, and the cluster that it is taken from.
+
+The defaults are repeated in `crds/faunabackups.yaml`, and a test checks that the two agree.
+
+Note: the `Record` in the status is the controller's persistent state. A value is stored there
+before any Job that depends on it is created. The phases `Completed` and `Failed` are final. A final
+record is also kept in an annotation, which survives a restore of the object without its status.
+"""
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any, Literal
+
+import msgspec
+
+from fauna_operator.model import names
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.stores import BackupStore
+
+FINALIZER = "fauna.dev/backup-data"
+KIND = "FaunaBackup"
+
+PENDING, RUNNING, COMPLETED, FAILED = "Pending", "Running", "Completed", "Failed"
+TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
+DELETING = "Deleting"  # reported while the data is being deleted; the record does not change
+
+Verify = Literal["None", "Checksum", "Restore"]
+# Each level includes the checks of the levels below it.
+VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
+
+
+class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
+    """A reference to a FaunaCluster in the same namespace."""
+
+    name: str
+
+
+class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The spec of a FaunaBackup. It is immutable."""
+
+    cluster_ref: ClusterRef
+    storage: BackupStore | None = None  # None means the cluster's spec.backup.storage
+    target: Literal["PreferReplica", "Leader"] = "PreferReplica"
+    verify: Verify = "Checksum"
+    timeout: str = "6h"
+    backoff_limit: int = 3
+    bandwidth_mib_per_second: int = msgspec.field(name="bandwidthMiBPerSecond", default=0)
+    deletion_policy: Literal["Delete", "Retain"] = "Delete"
+    allow_unhealthy_cluster: bool = False
+
+
+class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The facts about a backup that are persisted in its status.
+
+    The fields up to `started_at` are written before the Job is created, and the rest when it ends.
+    The image, pod template and storage are copied from the cluster, so that the data can still be
+    deleted after the cluster is gone.
+    """
+
+    backup_id: str = msgspec.field(name="backupID", default="")
+    cluster_id: str = msgspec.field(name="clusterID", default="")
+    incarnation: int = 0
+    image: str = ""
+    image_pull_policy: str = ""
+    image_pull_secrets: tuple[str, ...] = ()
+    pod_template: Mapping[str, Any] = {}
+    storage: BackupStore | None = None
+    uri: str = ""
+    started_at: str = ""
+    attempts: int = 0
+    completed_at: str = ""
+    member: str = ""
+    snapshot_index: int = 0
+    snapshot_term: int = 0
+    snapshot_time: str = ""
+    size_bytes: int = 0
+    stored_bytes: int = 0
+    size: str = ""
+    parts: int = 0
+    document_count: int = 0
+    state_hash: str = ""
+    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
+    verified: str = ""
+    verified_at: str = ""
+    error: str = ""
+
+    @property
+    def phase(self) -> str:
+        """The phase that the timestamps and the error imply. It only moves forward."""
+        if self.completed_at:
+            return FAILED if self.error else COMPLETED
+        return RUNNING if self.started_at else PENDING
+
+
+class SavedRecord(msgspec.Struct, frozen=True):
+    """The value of the annotation `names.RECORD`: a final record and the resource it is for."""
+
+    name: str
+    uid: str
+    record: Record
+
+    @classmethod
+    def from_metadata(cls, metadata: Mapping[str, Any]) -> "SavedRecord | None":
+        """Parse the annotation. Returns None unless it holds a final record for this name."""
+        text = (metadata.get("annotations") or {}).get(names.RECORD, "")
+        try:
+            saved = msgspec.json.decode(text, type=cls)
+            epoch(saved.record.completed_at)
+        except (msgspec.DecodeError, ValueError):
+            return None
+        return saved if saved.name == metadata["name"] else None
+
+
+def _continues(saved: Record, stored: Record) -> bool:
+    """Return whether the annotation, which users can edit, names the data that the status names."""
+    fields = ("storage", "cluster_id", "backup_id")
+    return not stored.started_at or all(getattr(saved, f) == getattr(stored, f) for f in fields)
+
+
+def with_pod_settings(record: Record, source: "Record | SourceCluster") -> Record:
+    """Return `record` with the fields that decide what its Jobs run taken from `source`.
+
+    They are never read from the annotation. Otherwise the right to create a FaunaBackup would be
+    the right to run any image with the credentials of the store.
+    """
+    return msgspec.structs.replace(
+        record,
+        image=source.image,
+        image_pull_policy=source.image_pull_policy,
+        image_pull_secrets=source.image_pull_secrets,
+        pod_template=source.pod_template,
+    )
+
+
+class Backup(msgspec.Struct, frozen=True):
+    """A parsed FaunaBackup resource."""
+
+    name: str
+    namespace: str
+    uid: str
+    resource_version: str
+    generation: int
+    created: float  # Unix time
+    spec: BackupSpec
+    record: Record = Record()
+    deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
+    finalizers: tuple[str, ...] = ()
+    progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
+    reason: str = ""  # the reason of the Ready condition while that is false
+    inherited: bool = False  # the record is that of an earlier resource, which may still exist
+    restore: str = ""  # UID of the FaunaRestore whose safety backup this is
+
+    @classmethod
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
+        """Parse a FaunaBackup. Raises `msgspec.ValidationError` if it does not match the CRD."""
+        metadata = resource["metadata"]
+        deleted_at = metadata.get("deletionTimestamp")
+        status = resource.get("status") or {}
+        record, ready = msgspec.convert(status, Record), find_condition(status, "Ready", "False")
+        is_blocked = ready.get("reason", record.phase) != record.phase
+        saved = SavedRecord.from_metadata(metadata)
+        if saved is not None and not record.completed_at and _continues(saved.record, record):
+            record = with_pod_settings(saved.record, record)
+        return cls(
+            name=metadata["name"],
+            namespace=metadata["namespace"],
+            uid=metadata["uid"],
+            resource_version=metadata["resourceVersion"],
+            generation=int(metadata.get("generation", 1)),
+            created=epoch(metadata["creationTimestamp"]),
+            spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
+            record=record,
+            progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
+            reason=ready.get("reason", ""),
+            inherited=saved is not None and saved.uid != metadata["uid"],
+            restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
+            deleted=epoch(deleted_at) if deleted_at else None,
+            finalizers=tuple(metadata.get("finalizers", ())),
+        )
+
+    @property
+    def has_finalizer(self) -> bool:
+        """Whether the resource carries the operator's finalizer."""
+        return FINALIZER in self.finalizers
+
+    @property
+    def backup_id(self) -> str:
+        """The ID in the store. A resource that is created again finds its data under the same ID.
+
+        The ID depends on the deletion policy, so that reusing a name cannot delete retained data.
+        """
+        digest = hashlib.sha256(f"{self.spec.deletion_policy}/{self.restore}".encode()).hexdigest()
+        return f"{self.name}-{digest[:8]}"
+
+    @property
+    def backup_job_name(self) -> str:
+        """The name of the Job that takes the backup."""
+        return f"{self.name}-backup"
+
+    @property
+    def delete_job_name(self) -> str:
+        """The name of the Job that deletes the backup data."""
+        return f"{self.name}-delete"
+
+
+class SourceCluster(msgspec.Struct, frozen=True):
+    """The parts of a FaunaCluster that its backups depend on."""
+
+    name: str
+    cluster_id: str = ""  # "" until the cluster has an identity
+    incarnation: int = 0
+    available: bool = False
+    hibernated: bool = False  # according to the spec
+    hosts: tuple[str, ...] = ()  # the members' DNS names
+    storage: BackupStore | None = None
+    allow_storage_override: bool = False
+    subpath: str = ""  # the subfolder of any store that this cluster writes to
+    image: str = ""
+    image_pull_policy: str = ""
+    image_pull_secrets: tuple[str, ...] = ()
+    node_selector: Mapping[str, str] = {}
+    tolerations: tuple[Mapping[str, Any], ...] = ()
+    pod_template: Mapping[str, Any] = {}  # for the Jobs that take and delete backups
+    template_error: str = ""  # why that template is invalid; "" if it is valid
