@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 
-from fauna_operator.model.secret_data import secret_data
+from fauna_operator.model.objects import secret_data
 from fauna_plugin.kubectl import Kubectl, Object, Refused
 
 CLIENT_PORT, ADMIN_PORT = 8443, 8444

@@ -17,10 +17,10 @@ from contextlib import contextmanager
 import msgspec
 
 from fauna_operator.clients.kube import Kube, Kubernetes, Object
-from fauna_operator.controllers.cluster.observe.parse import is_ready
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, EventHandler
 from fauna_operator.manager.watchdog import RELIST, Watchdog
+from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.names import CLUSTER
 from fauna_operator.runtime.metrics import Metrics
 

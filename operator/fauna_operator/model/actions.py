@@ -18,8 +18,8 @@ from fauna_operator.model.restores import RestoreRequest, RestoreStatus
 from fauna_operator.model.root_secrets import RootSecretSet
 
 
-class Notice(msgspec.Struct, frozen=True):
-    """The reason and message of an Event to emit when an action has succeeded."""
+class Event(msgspec.Struct, frozen=True):
+    """The content of a Kubernetes Event. An action's `notice` is emitted once it has succeeded."""
 
     reason: str
     message: str
@@ -80,7 +80,7 @@ class Annotate(msgspec.Struct, frozen=True, tag=True):
     labels: dict[str, str | None] = {}
     why: str = ""
     owner: Manifest | None = None  # if set, becomes the object's only owner reference
-    notice: Notice | None = None
+    notice: Event | None = None
 
     def __str__(self) -> str:
         return f"annotate {self.kind} {self.name} ({self.why})"
@@ -139,7 +139,7 @@ class CreateRootSecret(msgspec.Struct, frozen=True, tag=True):
 
     name: str
     key: str
-    notice: Notice | None = None
+    notice: Event | None = None
 
     def __str__(self) -> str:
         return f"create root secret {self.name}"

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.model.dates import iso
+from fauna_operator.model.objects import Object
 
 ConditionState = tuple[str, str, str]  # status ("True", "False" or "Unknown"), reason, message
 
@@ -75,3 +76,8 @@ def find_condition(
             condition: Mapping[str, Any] = entry
             return condition
     return {}
+
+
+def is_ready(item: Object) -> bool:
+    """Return whether the Ready condition of a pod or node is True."""
+    return find_condition(item.get("status", {}), "Ready").get("status") == "True"

@@ -12,7 +12,9 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model.problems import Problem
+from fauna_operator.model.conditions import conditions, readiness
+from fauna_operator.model.dates import iso
+from fauna_operator.model.problems import PERSISTENT_REASONS, Problem
 from fauna_operator.model.stores import BackupStore
 
 Manifest = dict[str, Any]
@@ -219,3 +221,29 @@ class Job(msgspec.Struct, frozen=True):
         if self.problem is not None:
             return f"Job {self.name} is not running: {self.problem}"
         return f"Job {self.name} is {activity}"
+
+
+def updated_restore_status(
+    request: RestoreRequest, now: float, *, cause: str = "", **changes: Any
+) -> RestoreStatus:
+    """Return the status with `changes` applied and its times and conditions updated.
+
+    `cause` is the reason of a failure that holds up the restore. If it needs intervention, it
+    replaces the phase as the reason of Ready, and the restore is Stalled.
+    """
+    before = request.status
+    updated = msgspec.structs.replace(before, **changes)
+    if not updated.started_at:
+        updated = msgspec.structs.replace(updated, started_at=iso(now))
+    if updated.phase in TERMINAL_PHASES and not updated.completed_at:
+        updated = msgspec.structs.replace(updated, completed_at=iso(now))
+    succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
+    is_stuck = cause in PERSISTENT_REASONS
+    ready = str(succeeded == "True"), cause if is_stuck else updated.phase, updated.message
+    states = {
+        "Succeeded": (succeeded, updated.phase, updated.message),
+        **readiness(ready, stalled=is_stuck or updated.phase == FAILED),
+    }
+    generation = int(request.resource["metadata"].get("generation", 1))
+    entries = tuple(conditions(states, before.conditions, generation, now))
+    return msgspec.structs.replace(updated, observed_generation=generation, conditions=entries)

@@ -7,6 +7,8 @@ Its format is the body of `POST /root-secrets` in docs/reference/admin-api.md.
 
 import msgspec
 
+from fauna_operator.model.objects import Object, secret_data
+
 CHARACTERS_MIN, CHARACTERS_MAX, DISTINCT_MIN = 16, 1024, 6
 PREVIOUS_MAX = 7  # members accept eight secrets
 ENTRY = "root-secrets.json"  # the key in the operator's Secret
@@ -82,3 +84,8 @@ def defect(secret: str) -> str:
     if any(secret[n:] == secret[:-n] for n in range(1, CHARACTERS_MIN * 3 // 4)):
         return "must not repeat a short text"
     return ""
+
+
+def stored_root_secrets(copy: Object | None) -> RootSecretSet | None:
+    """Return the root secrets in the operator's copy, or None if it is missing or malformed."""
+    return parse_root_secrets(secret_data(copy or {}).get(ENTRY, b""))

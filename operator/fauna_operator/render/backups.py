@@ -8,12 +8,14 @@ Exit code 64 means invalid arguments, so it fails the Job without a retry.
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from fauna_operator.clients.kube import Object
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
+from fauna_operator.model.conditions import has_foreign_status, has_quorum
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
-from fauna_operator.render.customize import customize_workload, pod_template
+from fauna_operator.render.customize import customize_workload, pod_template, template_error
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
@@ -278,3 +280,32 @@ def _pod(
     if config.pull_secrets:
         spec["imagePullSecrets"] = [{"name": each} for each in config.pull_secrets]
     return spec
+
+
+def parse_cluster(cluster: Object | None) -> SourceCluster | None:
+    """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
+    if cluster is None or "deletionTimestamp" in cluster["metadata"]:
+        return None
+    if has_foreign_status(cluster):  # the cluster controller is about to clear it
+        cluster = {**cluster, "status": {}}
+    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
+    image, scheduling = desired.spec.image, desired.spec.scheduling
+    members = status.get("members") or ()
+    return SourceCluster(
+        name=desired.name,
+        cluster_id=status.get("clusterID", ""),
+        incarnation=int(status.get("incarnation", 0)),
+        available=has_quorum(status),
+        hibernated=desired.spec.hibernated,
+        hosts=tuple(desired.host(int(member["memberID"])) for member in members),
+        storage=desired.spec.backup.storage,
+        allow_storage_override=desired.spec.backup.allow_storage_override,
+        subpath=status.get("backupSubpath", ""),
+        image=image.reference,
+        image_pull_policy=image.pull_policy,
+        image_pull_secrets=image.pull_secrets,
+        node_selector=scheduling.node_selector,
+        tolerations=scheduling.tolerations,
+        pod_template=pod_template(desired.spec, "backup"),
+        template_error=template_error(desired.spec, "backup"),
+    )

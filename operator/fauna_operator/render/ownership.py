@@ -11,7 +11,7 @@ may write that kind of object, because such a user can also edit the genuine one
 from collections.abc import Mapping
 from typing import Any
 
-from fauna_operator.model import names
+from fauna_operator.model import Desired, names
 
 Object = Mapping[str, Any]
 
@@ -54,3 +54,22 @@ def conflict_message(kind: str, name: str, cluster: str) -> str:
 
 def _owners(item: Object) -> list[Object]:
     return item["metadata"].get("ownerReferences") or []
+
+
+def is_part_of(item: Object, desired: Desired) -> bool:
+    """Return whether an object that has the cluster's label is really one of its objects.
+
+    A pod or PVC must also have its member's name. The identity on a PVC is checked at adoption.
+    """
+    name, number = item["metadata"]["name"], member_id(item)
+    if item["kind"] == "PersistentVolumeClaim":
+        return bool(number) and name == desired.pvc_name(number or 0)
+    if item["kind"] == "Pod" and (number is None or name != desired.member(number)):
+        return False
+    return belongs_to_cluster(item, desired.name)
+
+
+def member_id(item: Object) -> int | None:
+    """Return the value of an object's member ID label, or None if it has none."""
+    text = item["metadata"].get("labels", {}).get(names.MEMBER_ID, "")
+    return int(text) if text.isdecimal() else None

@@ -17,7 +17,6 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.cluster.observe.parse import stored_root_secrets
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
@@ -29,7 +28,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.observed import Disk
-from fauna_operator.model.root_secrets import LoadedRootSecrets
+from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 

@@ -5,14 +5,13 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.backup.model import Observation
-from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model import ClusterIdentity, Desired, Pvc
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.restores import ExternalBackup
 from fauna_operator.model.stores import BackupStore, S3Store
 from fauna_operator.render import member_pod
-from fauna_operator.render.backups import archive_deployment, backup_job, delete_job
+from fauna_operator.render.backups import archive_deployment, backup_job, delete_job, parse_cluster
 from fauna_operator.render.inspection import inspection_job
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from support.k8s import fake_jobs

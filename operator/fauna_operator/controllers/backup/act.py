@@ -19,7 +19,7 @@ from fauna_operator.controllers.backup.model import (
 from fauna_operator.controllers.backup.status import status
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import names
-from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.actions import Blocked, Create, Delete, Event
 from fauna_operator.model.backups import (
     COMPLETED,
     FAILED,
@@ -30,7 +30,7 @@ from fauna_operator.model.backups import (
     SavedRecord,
     with_pod_settings,
 )
-from fauna_operator.runtime.events import Event, event_manifest
+from fauna_operator.runtime.events import event_manifest
 
 
 def event_for_action(action: Action) -> Event | None:

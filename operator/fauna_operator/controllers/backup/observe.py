@@ -12,6 +12,7 @@ import msgspec
 
 from fauna_operator.clients.diagnosis import diagnose_job
 from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import JobState, Observation
 from fauna_operator.controllers.job.outcome import (
     blocked_hash,
@@ -20,13 +21,11 @@ from fauna_operator.controllers.job.outcome import (
     job_state,
     success_message,
 )
-from fauna_operator.errors import Refused, Stale
-from fauna_operator.model import Desired, names
-from fauna_operator.model.backups import KIND, TERMINAL_PHASES, Backup, SourceCluster
-from fauna_operator.model.conditions import find_condition, has_foreign_status, has_quorum
+from fauna_operator.model import names
+from fauna_operator.model.backups import KIND, Backup, SourceCluster
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
-from fauna_operator.render.backups import tls_secret
-from fauna_operator.render.customize import pod_template, template_error
+from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import (
     belongs_to_cluster,
     conflict_message,
@@ -112,35 +111,6 @@ def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | 
     )
 
 
-def parse_cluster(cluster: Object | None) -> SourceCluster | None:
-    """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
-    if cluster is None or "deletionTimestamp" in cluster["metadata"]:
-        return None
-    if has_foreign_status(cluster):  # the cluster controller is about to clear it
-        cluster = {**cluster, "status": {}}
-    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
-    image, scheduling = desired.spec.image, desired.spec.scheduling
-    members = status.get("members") or ()
-    return SourceCluster(
-        name=desired.name,
-        cluster_id=status.get("clusterID", ""),
-        incarnation=int(status.get("incarnation", 0)),
-        available=has_quorum(status),
-        hibernated=desired.spec.hibernated,
-        hosts=tuple(desired.host(int(member["memberID"])) for member in members),
-        storage=desired.spec.backup.storage,
-        allow_storage_override=desired.spec.backup.allow_storage_override,
-        subpath=status.get("backupSubpath", ""),
-        image=image.reference,
-        image_pull_policy=image.pull_policy,
-        image_pull_secrets=image.pull_secrets,
-        node_selector=scheduling.node_selector,
-        tolerations=scheduling.tolerations,
-        pod_template=pod_template(desired.spec, "backup"),
-        template_error=template_error(desired.spec, "backup"),
-    )
-
-
 async def _missing_dependency(
     kube: Kubernetes, backup: Backup, source: SourceCluster | None
 ) -> str:
@@ -191,33 +161,10 @@ async def _restores_reading(kube: Kubernetes, backup: Backup) -> tuple[str, ...]
     return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
 
 
-async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
-    """Return the unfinished FaunaRestores that read any of `backups`, as restore -> backup name."""
-    try:
-        items = await kube.find("FaunaRestore", namespace)
-    except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
-        return {}
-    restores = {}
-    for item in items:
-        backup = item["spec"].get("source", {}).get("backupName", "")
-        if backup in backups and (item.get("status") or {}).get("phase") not in TERMINAL_PHASES:
-            restores[item["metadata"]["name"]] = backup
-    return restores
-
-
 async def _read_delete_job(kube: Kubernetes, backup: Backup) -> Object | None:
     if backup.deleted is None:
         return None
     return await kube.get("Job", backup.namespace, backup.delete_job_name)
-
-
-async def is_terminating(kube: Kubernetes, namespace: str) -> bool:
-    """Return whether the namespace is being deleted, or False if reading it is forbidden."""
-    try:
-        found = await kube.get("Namespace", "", namespace)
-    except Refused:
-        return False
-    return found is not None and "deletionTimestamp" in found["metadata"]
 
 
 def _count_active_pods(pods: list[Object]) -> int:

@@ -47,8 +47,8 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.dates import iso
+from fauna_operator.model.objects import secret_data
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
-from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import is_up_to_date
 
 ROOT_SECRET_BYTES = 32

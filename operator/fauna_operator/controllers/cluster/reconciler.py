@@ -25,6 +25,7 @@ from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster.act import Actor, write_status
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
+from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.observe.observe import observe, requery_members
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
@@ -35,7 +36,6 @@ from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan, names
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
-from fauna_operator.runtime.events import EventRecorder
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Key, Reconciler
 

@@ -7,12 +7,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.backup.observe import is_terminating
-from fauna_operator.controllers.cluster.observe.parse import (
-    is_part_of,
-    is_ready,
-    stored_root_secrets,
-)
+from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     ENDPOINT_ENTRY,
@@ -31,8 +26,10 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Desired, names
-from fauna_operator.model.secret_data import secret_data
-from fauna_operator.render.ownership import if_own, is_owned_by
+from fauna_operator.model.conditions import is_ready
+from fauna_operator.model.objects import secret_data
+from fauna_operator.model.root_secrets import stored_root_secrets
+from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
 
 SETTINGS_QUERY = """
 let database = Database.byName(name)

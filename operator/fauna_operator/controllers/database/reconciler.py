@@ -13,8 +13,9 @@ from fauna_operator.controllers.database.plan import plan
 from fauna_operator.controllers.database.status import EVENT_REASONS, STALLED_REASONS, status
 from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.model import Blocked, names
+from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.runtime.events import Event, event_manifest
+from fauna_operator.runtime.events import event_manifest
 from fauna_operator.runtime.reconciler import Key, Reconciler
 
 log = logging.getLogger(__name__)

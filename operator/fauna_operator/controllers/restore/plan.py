@@ -18,7 +18,6 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.fencing import updated_restore_status
 from fauna_operator.model import Desired, Job, names
 from fauna_operator.model.backups import COMPLETED as BACKUP_COMPLETED
 from fauna_operator.model.backups import FAILED as BACKUP_FAILED
@@ -44,6 +43,7 @@ from fauna_operator.model.restores import (
     Manifest,
     RestoreRequest,
     RestoreStatus,
+    updated_restore_status,
 )
 from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message

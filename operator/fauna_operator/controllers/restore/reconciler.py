@@ -8,12 +8,15 @@ import time
 from collections.abc import Callable
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.cluster.plan.fencing import updated_restore_status
 from fauna_operator.controllers.restore.act import Actor
 from fauna_operator.controllers.restore.observe import observe
 from fauna_operator.controllers.restore.plan import Step, plan
 from fauna_operator.model import RestoreRequest
-from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, TERMINAL_PHASES
+from fauna_operator.model.restores import (
+    CLUSTER_OWNED_PHASES,
+    TERMINAL_PHASES,
+    updated_restore_status,
+)
 from fauna_operator.runtime.reconciler import Key, Reconciler
 
 WAITING_S = 1.0  # poll interval while the restore is in progress

@@ -1,7 +1,7 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
 from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes, Object
-from fauna_operator.controllers.backup.observe import active_restores
+from fauna_operator.clients.lookups import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup

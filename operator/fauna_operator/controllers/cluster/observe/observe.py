@@ -34,10 +34,16 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.certificates import TRUSTING
+from fauna_operator.model.objects import secret_data
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
-from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import parse_template_history
-from fauna_operator.render.ownership import belongs_to_cluster, if_own, is_owned_by
+from fauna_operator.render.ownership import (
+    belongs_to_cluster,
+    if_own,
+    is_owned_by,
+    is_part_of,
+    member_id,
+)
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
 
@@ -234,7 +240,7 @@ async def _read_inventory(
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
 
-    found = {k: [i for i in listed[k].result() if parse.is_part_of(i, desired)] for k in kinds}
+    found = {k: [i for i in listed[k].result() if is_part_of(i, desired)] for k in kinds}
 
     def own(kind: str) -> list[Object]:
         return [item for item in found[kind] if not parse.belongs_to_predecessor(item, desired)]
@@ -255,13 +261,13 @@ async def _read_inventory(
     pvcs = found["PersistentVolumeClaim"]
     # The node of a volume matters only while its member is not ready.
     volume_nodes = {
-        parse.member_id(item): await _read_volume_nodes(kube, item)
+        member_id(item): await _read_volume_nodes(kube, item)
         for item in pvcs
-        if parse.member_id(item) not in ready
+        if member_id(item) not in ready
     }
     inventory = Inventory(
         pods=pods,
-        pvcs=tuple(parse.pvc(item, volume_nodes.get(parse.member_id(item))) for item in pvcs),
+        pvcs=tuple(parse.pvc(item, volume_nodes.get(member_id(item))) for item in pvcs),
         predecessor_pods=tuple(
             pod
             for item in found["Pod"]

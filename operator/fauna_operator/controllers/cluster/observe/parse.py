@@ -30,7 +30,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.certificates import CertificateUser
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import (
     container_spec,
     container_status,
@@ -38,16 +38,14 @@ from fauna_operator.model.containers import (
     waiting_state,
 )
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import secret_data
 from fauna_operator.model.root_secrets import (
-    ENTRY,
     RootSecret,
-    RootSecretSet,
     RootSecretState,
-    parse_root_secrets,
+    stored_root_secrets,
 )
-from fauna_operator.model.secret_data import secret_data
 from fauna_operator.render import decode_identity
-from fauna_operator.render.ownership import belongs_to_cluster
+from fauna_operator.render.ownership import is_part_of, member_id
 
 Object = Mapping[str, Any]
 
@@ -319,24 +317,6 @@ def root_secret(desired: Desired, source: Object | None, own: Iterable[Object]) 
     return RootSecretState(source is not None, requested, stored, version)
 
 
-def stored_root_secrets(copy: Object | None) -> RootSecretSet | None:
-    """Return the root secrets in the operator's copy, or None if it is missing or malformed."""
-    return parse_root_secrets(secret_data(copy or {}).get(ENTRY, b""))
-
-
-def is_part_of(item: Object, desired: Desired) -> bool:
-    """Return whether an object that has the cluster's label is really one of its objects.
-
-    A pod or PVC must also have its member's name. The identity on a PVC is checked at adoption.
-    """
-    name, number = item["metadata"]["name"], member_id(item)
-    if item["kind"] == "PersistentVolumeClaim":
-        return bool(number) and name == desired.pvc_name(number or 0)
-    if item["kind"] == "Pod" and (number is None or name != desired.member(number)):
-        return False
-    return belongs_to_cluster(item, desired.name)
-
-
 def belongs_to_predecessor(item: Object, desired: Desired) -> bool:
     """Return whether an object is owned by a deleted FaunaCluster of the same name.
 
@@ -348,17 +328,6 @@ def belongs_to_predecessor(item: Object, desired: Desired) -> bool:
     return bool(uids) and desired.uid not in uids
 
 
-def member_id(item: Object) -> int | None:
-    """Return the value of an object's member ID label, or None if it has none."""
-    text = item["metadata"].get("labels", {}).get(names.MEMBER_ID, "")
-    return int(text) if text.isdecimal() else None
-
-
 def annotation(item: Object, key: str) -> str:
     """Return the value of an annotation, or "" if it is not set."""
     return str(item["metadata"].get("annotations", {}).get(key, ""))
-
-
-def is_ready(item: Object) -> bool:
-    """Return whether the Ready condition of a pod or node is True."""
-    return find_condition(item.get("status", {}), "Ready").get("status") == "True"

@@ -34,7 +34,7 @@ from fauna_operator.model import (
     RestoreOrigin,
     names,
 )
-from fauna_operator.model.actions import Notice
+from fauna_operator.model.actions import Event
 from fauna_operator.model.identity import IdentityMismatch, merge
 from fauna_operator.render import pvc_annotations
 from fauna_operator.render.customize import SUPERSEDED, supersedes
@@ -127,7 +127,7 @@ def _quarantine(view: View, pvc: Pvc, why: str) -> Annotate:
         pvc.resource_version,
         labels={**_labels(view, pvc), names.QUARANTINED: "true"},
         why="quarantined",
-        notice=Notice("VolumeQuarantined", f"{pvc.name} is kept but not used, because {why}"),
+        notice=Event("VolumeQuarantined", f"{pvc.name} is kept but not used, because {why}"),
     )
 
 
@@ -197,7 +197,7 @@ def _adopt_retained(view: View, volumes: Sequence[Pvc]) -> Outcome:
                 pvc.resource_version,
                 annotations={names.CLUSTER_UID: view.desired.uid},
                 why="adopted",
-                notice=Notice("VolumesAdopted", message) if pvc is retained[-1] else None,
+                notice=Event("VolumesAdopted", message) if pvc is retained[-1] else None,
             )
             for pvc in retained
         )
@@ -349,5 +349,5 @@ def _take_over_copy(
         names.RESTORE: None,
     }
     target = (PVC, chosen.name, chosen.uid, chosen.resource_version)
-    notice = Notice("VolumesAdopted", message)
+    notice = Event("VolumesAdopted", message)
     return Outcome((Annotate(*target, annotations, why="adopted", notice=notice),))

@@ -1,4 +1,4 @@
-"""Fencing of members before a restore, data loss estimates, and FaunaRestore status updates.
+"""Fencing of members before a restore, data loss estimates, and reports to the FaunaRestore.
 
 A member is fenced once its pod is observed to be gone, or its node is deleted or has the
 out-of-service taint. A pod that is terminating or unresponsive is not fenced, because it may still
@@ -7,20 +7,15 @@ be running.
 
 from typing import Any
 
-import msgspec
-
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
-from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.names import QUARANTINED
-from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
     FAILED,
-    TERMINAL_PHASES,
     DataLoss,
     RestoreRequest,
-    RestoreStatus,
+    updated_restore_status,
 )
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
@@ -127,29 +122,3 @@ def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:
     return (
         Outcome((UpdateRestoreStatus(request, updated),)) if updated != request.status else NOTHING
     )
-
-
-def updated_restore_status(
-    request: RestoreRequest, now: float, *, cause: str = "", **changes: Any
-) -> RestoreStatus:
-    """Return the status with `changes` applied and its times and conditions updated.
-
-    `cause` is the reason of a failure that holds up the restore. If it needs intervention, it
-    replaces the phase as the reason of Ready, and the restore is Stalled.
-    """
-    before = request.status
-    updated = msgspec.structs.replace(before, **changes)
-    if not updated.started_at:
-        updated = msgspec.structs.replace(updated, started_at=iso(now))
-    if updated.phase in TERMINAL_PHASES and not updated.completed_at:
-        updated = msgspec.structs.replace(updated, completed_at=iso(now))
-    succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
-    is_stuck = cause in PERSISTENT_REASONS
-    ready = str(succeeded == "True"), cause if is_stuck else updated.phase, updated.message
-    states = {
-        "Succeeded": (succeeded, updated.phase, updated.message),
-        **readiness(ready, stalled=is_stuck or updated.phase == FAILED),
-    }
-    generation = int(request.resource["metadata"].get("generation", 1))
-    entries = tuple(conditions(states, before.conditions, generation, now))
-    return msgspec.structs.replace(updated, observed_generation=generation, conditions=entries)

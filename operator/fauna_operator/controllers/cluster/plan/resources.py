@@ -28,7 +28,7 @@ from fauna_operator.model import (
     Pvc,
     ResizePvc,
 )
-from fauna_operator.model.actions import Notice
+from fauna_operator.model.actions import Event
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
@@ -378,7 +378,7 @@ def _quarantine(view: View, pvc: Pvc) -> Annotate:
         message = f"{pvc.name} is quarantined and will be deleted after {iso(delete_after)}"
     labels = {QUARANTINED: "true"}
     action = _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
-    return msgspec.structs.replace(action, notice=Notice("VolumeQuarantined", message))
+    return msgspec.structs.replace(action, notice=Event("VolumeQuarantined", message))
 
 
 def _annotate(

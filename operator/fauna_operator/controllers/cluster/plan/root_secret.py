@@ -15,7 +15,7 @@ from fauna_operator.model import (
     SendRootSecrets,
     StoreRootSecrets,
 )
-from fauna_operator.model.actions import Notice
+from fauna_operator.model.actions import Event
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.root_secrets import PREVIOUS_MAX, RootSecret, RootSecretSet, defect
 
@@ -43,7 +43,7 @@ def ensure_source(view: View) -> Outcome:
             f"Secret {desired.root_secret} did not exist, so it was generated with a new root "
             "secret; the previous one stops working after spec.auth.rootSecretOverlap"
         )
-        notice = Notice("RootSecretRegenerated", message, warning=True) if state.stored else None
+        notice = Event("RootSecretRegenerated", message, warning=True) if state.stored else None
         return Outcome((CreateRootSecret(desired.root_secret, reference.key, notice),))
     problem = source_problem(desired, view.observed)
     return Outcome(blocked=(problem,)) if problem else NOTHING

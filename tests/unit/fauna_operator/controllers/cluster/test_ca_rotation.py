@@ -16,7 +16,7 @@ from fauna_operator.errors import Unreachable
 from fauna_operator.model import Certificate, MemberResponse, names
 from fauna_operator.model.certificates import LoadedCertificates
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.secret_data import secret_data
+from fauna_operator.model.objects import secret_data
 from fauna_operator.runtime.metrics import Metrics
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (

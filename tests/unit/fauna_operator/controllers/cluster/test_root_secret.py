@@ -13,12 +13,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.controllers.cluster.observe.parse import stored_root_secrets
 from fauna_operator.controllers.cluster.reconciler import IDLE_S, WAITING_S, ClusterReconciler
 from fauna_operator.errors import Unreachable
 from fauna_operator.manager.resync import root_secret_versions
 from fauna_operator.model import MemberResponse, names
-from fauna_operator.model.root_secrets import ENTRY, PREVIOUS_MAX, RootSecretSet, defect
+from fauna_operator.model.root_secrets import (
+    ENTRY,
+    PREVIOUS_MAX,
+    RootSecretSet,
+    defect,
+    stored_root_secrets,
+)
 from faunadb.api.auth.header import is_valid_root_secret, root_secret_weakness
 from faunadb.server.root_secrets import read_root_secrets
 from support.k8s.fake_cluster import (

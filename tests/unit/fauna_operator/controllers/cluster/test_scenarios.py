@@ -8,6 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from fauna_operator.controllers.cluster.act import Actor
+from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Stale
 from fauna_operator.model import (
@@ -20,7 +21,6 @@ from fauna_operator.model import (
     Pod,
     names,
 )
-from fauna_operator.runtime.events import EventRecorder
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     NAME,

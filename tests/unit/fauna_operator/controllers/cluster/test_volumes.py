@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.observed import Disk
+from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, converge, new_environment
 

@@ -7,6 +7,7 @@ import pytest
 
 from fauna_operator.controllers.cluster.plan.restore.recovery import complete_restore, recover
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.status.events import event_for_restore
 from fauna_operator.model import (
     ClusterIdentity,
     Configuration,
@@ -28,7 +29,6 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.restores import Confirm
 from fauna_operator.render import member_pod
-from fauna_operator.runtime.events import event_for_restore
 
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 NOW = 1_000.0

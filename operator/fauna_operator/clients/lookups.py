@@ -1,0 +1,28 @@
+"""Reads from the Kubernetes API that several controllers need."""
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.errors import Refused, Stale
+from fauna_operator.model.restores import TERMINAL_PHASES
+
+
+async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
+    """Return the unfinished FaunaRestores that read any of `backups`, as restore -> backup name."""
+    try:
+        items = await kube.find("FaunaRestore", namespace)
+    except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
+        return {}
+    restores = {}
+    for item in items:
+        backup = item["spec"].get("source", {}).get("backupName", "")
+        if backup in backups and (item.get("status") or {}).get("phase") not in TERMINAL_PHASES:
+            restores[item["metadata"]["name"]] = backup
+    return restores
+
+
+async def is_terminating(kube: Kubernetes, namespace: str) -> bool:
+    """Return whether the namespace is being deleted, or False if reading it is forbidden."""
+    try:
+        found = await kube.get("Namespace", "", namespace)
+    except Refused:
+        return False
+    return found is not None and "deletionTimestamp" in found["metadata"]
