@@ -12,11 +12,12 @@ from typing import Any, NoReturn
 
 import click
 
+from fauna_operator.model.objects import Manifest
 from fauna_plugin import lifecycle, manifests, output
 from fauna_plugin.console import console
 from fauna_plugin.exporting import export
 from fauna_plugin.importing import import_
-from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.listing import backups
 from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 from fauna_plugin.report import report
@@ -225,7 +226,7 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
         click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
 
 
-def _restore_problems(in_place: str, to: str, options: Object) -> list[str]:
+def _restore_problems(in_place: str, to: str, options: Manifest) -> list[str]:
     """Return one message for each option that does not suit the source or the target."""
     for_new_cluster = any(options[key] for key in ("spec_from", "size", "replicas", "image"))
     checks = (
@@ -240,8 +241,8 @@ def _restore_problems(in_place: str, to: str, options: Object) -> list[str]:
 
 
 def _new_cluster_spec(
-    kubectl: Kubectl, given: StoreOptions, source: manifests.RestoreSource, options: Object
-) -> Object:
+    kubectl: Kubectl, given: StoreOptions, source: manifests.RestoreSource, options: Manifest
+) -> Manifest:
     """Return the spec of the cluster to create. Raises `Refused` if its size is unknown."""
     name = options["spec_from"] or source.cluster.rpartition("/")[2]
     if options["spec_from"]:
@@ -345,7 +346,7 @@ for _command in (
     commands.add_command(_command)
 
 
-def _create_and_wait(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
+def _create_and_wait(kubectl: Kubectl, manifest: Manifest, *, wait: bool) -> None:
     """Create a backup or restore and, with `wait`, follow it. Exits with 1 if it fails."""
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     kubectl.create(manifest)

@@ -15,9 +15,9 @@ import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import IO, Any
+from typing import IO
 
-Object = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 TIMEOUT_S = 60
 FORWARDED_PORT = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+) ->")
@@ -63,30 +63,30 @@ class Kubectl:
             raise (NotFound if "(NotFound)" in message else Refused)(message)
         return process.stdout
 
-    def get(self, kind: str, name: str) -> Object:
+    def get(self, kind: str, name: str) -> Manifest:
         """Return an object. Raises `NotFound` if it does not exist."""
         if not name or name.startswith("-"):
             raise Refused(f"{name!r} is not a valid name: it is empty or begins with a hyphen")
-        found: Object = json.loads(self.text("get", kind, name, "-o", "json"))
+        found: Manifest = json.loads(self.text("get", kind, name, "-o", "json"))
         return found
 
-    def find(self, kind: str, selector: str = "") -> list[Object]:
+    def find(self, kind: str, selector: str = "") -> list[Manifest]:
         """List objects in the namespace. Returns [] if the kind's CRD is not installed."""
         selector_args = ("-l", selector) if selector else ()
         try:
-            found: list[Object] = json.loads(self.text("get", kind, *selector_args, "-o", "json"))[
-                "items"
-            ]
+            found: list[Manifest] = json.loads(
+                self.text("get", kind, *selector_args, "-o", "json")
+            )["items"]
         except Refused as refused:
             if "doesn't have a resource type" in str(refused):
                 return []
             raise
         return found
 
-    def create(self, manifest: Object) -> Object:
+    def create(self, manifest: Manifest) -> Manifest:
         """Create an object and return it as stored."""
         stdin = json.dumps(manifest)
-        created: Object = json.loads(self.text("create", "-f", "-", "-o", "json", stdin=stdin))
+        created: Manifest = json.loads(self.text("create", "-f", "-", "-o", "json", stdin=stdin))
         return created
 
     def follow(self, *arguments: str) -> int:

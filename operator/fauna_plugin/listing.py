@@ -9,10 +9,11 @@ import msgspec
 
 from fauna_operator.model import Spec
 from fauna_operator.model.containers import CONTAINER, termination
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.listing import listing_pod
-from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.report import operator_pods
 from fauna_plugin.stores import CLUSTER, StoreOptions, parse_image, store_options
 
@@ -60,7 +61,7 @@ def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **optio
         click.echo("\n".join(line for line in lines if not line.startswith("{")))
 
 
-def _complete_image(kubectl: Kubectl, image: Object) -> Object:
+def _complete_image(kubectl: Kubectl, image: Manifest) -> Manifest:
     """Add the parts that the operator would supply for `spec.image`."""
     if "repository" in image and ("tag" in image or "digest" in image):
         return image
@@ -86,7 +87,7 @@ def _complete_image(kubectl: Kubectl, image: Object) -> Object:
     return parse_image(references[0]) | image
 
 
-def _parse_spec(fields: Object) -> Spec:
+def _parse_spec(fields: Manifest) -> Spec:
     """Parse a spec, which the API server has not validated if it comes from a file."""
     try:
         spec = msgspec.convert({**fields, "storage": {"size": ""}}, Spec)
@@ -115,7 +116,7 @@ def _check_dependencies(kubectl: Kubectl, spec: Spec) -> None:
             continue  # a user who may not read it can still mount it
 
 
-def _run_pod(kubectl: Kubectl, manifest: Object, timeout_s: int) -> str:
+def _run_pod(kubectl: Kubectl, manifest: Manifest, timeout_s: int) -> str:
     """Create a pod, return the log of its successful run, and delete it. Raises `Refused`."""
     name = kubectl.create(manifest)["metadata"]["name"]
     try:
@@ -128,7 +129,7 @@ def _run_pod(kubectl: Kubectl, manifest: Object, timeout_s: int) -> str:
             kubectl.text("delete", "pod", name, "--wait=false")
 
 
-def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Object:
+def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Manifest:
     """Return the terminated state of the pod's own container. Sidecars may still be running."""
     deadline_s, reported = time.monotonic() + timeout_s, ""
     while True:
@@ -147,7 +148,7 @@ def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Object:
         time.sleep(POLL_S)
 
 
-def _failure(exited: Object) -> str:
+def _failure(exited: Manifest) -> str:
     line = str(exited.get("message", "")).strip().rpartition("\n")[2]
     with suppress(ValueError, KeyError, TypeError):
         return str(json.loads(line)["detail"])

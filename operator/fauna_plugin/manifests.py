@@ -2,9 +2,8 @@
 
 import re
 from dataclasses import dataclass
-from typing import Any
 
-Object = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 API_VERSION = "fauna.dev/v1alpha1"
 TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
@@ -12,7 +11,7 @@ TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
 NOT_COPIED = ("bootstrap", "deletionProtection", "hibernated", "paused", "replaceMembers")
 
 
-def backup(name: str, cluster: str, verify: str) -> Object:
+def backup(name: str, cluster: str, verify: str) -> Manifest:
     """Return a FaunaBackup that uses the cluster's backup storage."""
     spec = {"clusterRef": {"name": cluster}, "verify": verify}
     return _resource("FaunaBackup", name, spec)
@@ -51,12 +50,12 @@ class RestoreSource:
             problems.append("--survivor cannot be used with --target-time or --target-index")
         return problems
 
-    def as_spec(self, storage: Object | None) -> Object:
+    def as_spec(self, storage: Manifest | None) -> Manifest:
         """Return the FaunaRestore's `spec.source`. `storage` holds the backups of `cluster`."""
         if self.survivor:
             member = {"auto": True} if self.survivor == "auto" else {"name": self.survivor}
             return {"survivingMember": member}
-        point: Object = {"targetTime": self.time} if self.time else {}
+        point: Manifest = {"targetTime": self.time} if self.time else {}
         point |= {"targetIndex": self.index} if self.index else {}
         if self.backup:
             return {"backupName": self.backup, **point}
@@ -71,12 +70,12 @@ class RestoreSource:
 
 
 def restore_in_place(
-    name: str, source: Object, cluster: Object, *, accepted: bool, safety_backup: bool
-) -> Object:
+    name: str, source: Manifest, cluster: Manifest, *, accepted: bool, safety_backup: bool
+) -> Manifest:
     """Return an in-place FaunaRestore. It is a dry run unless the data loss is `accepted`."""
     metadata = cluster["metadata"]
     in_place = {"clusterName": metadata["name"], "safetyBackup": safety_backup}
-    spec: Object = {"source": source, "target": {"inPlace": in_place}}
+    spec: Manifest = {"source": source, "target": {"inPlace": in_place}}
     if accepted:
         spec["confirm"] = {"clusterUID": metadata["uid"], "acceptDataLoss": True}
     else:
@@ -84,13 +83,13 @@ def restore_in_place(
     return _resource("FaunaRestore", name, spec)
 
 
-def restore_to_new(name: str, source: Object, cluster: str, spec: Object) -> Object:
+def restore_to_new(name: str, source: Manifest, cluster: str, spec: Manifest) -> Manifest:
     """Return a FaunaRestore that creates `cluster` with `spec`."""
     target = {"newCluster": {"name": cluster, "spec": spec}}
     return _resource("FaunaRestore", name, {"source": source, "target": target})
 
 
-def copied_spec(cluster: Object) -> Object:
+def copied_spec(cluster: Manifest) -> Manifest:
     """Return the part of a FaunaCluster's spec that a new cluster inherits."""
     spec = {key: value for key, value in cluster["spec"].items() if key not in NOT_COPIED}
     if size := (cluster.get("status") or {}).get("volumeSize"):  # includes automatic growth
@@ -98,5 +97,5 @@ def copied_spec(cluster: Object) -> Object:
     return spec
 
 
-def _resource(kind: str, name: str, spec: Object) -> Object:
+def _resource(kind: str, name: str, spec: Manifest) -> Manifest:
     return {"apiVersion": API_VERSION, "kind": kind, "metadata": {"name": name}, "spec": spec}

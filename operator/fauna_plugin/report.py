@@ -17,8 +17,9 @@ from typing import Any
 
 import click
 
+from fauna_operator.model.objects import Manifest
 from fauna_plugin import output
-from fauna_plugin.kubectl import Kubectl, Object, Refused
+from fauna_plugin.kubectl import Kubectl, Refused
 
 REDACTED = "REDACTED"
 CUSTOM_KINDS = ("faunabackups", "faunascheduledbackups", "faunarestores", "faunadatabases")
@@ -80,7 +81,7 @@ class Redactor:
 
         return scrub
 
-    def _field(self, parent: Object, key: str) -> Any:
+    def _field(self, parent: Manifest, key: str) -> Any:
         value = parent[key]
         if key == "metadata" and isinstance(value, dict):
             self._names |= {value.get("name", ""), value.get("namespace", "")}
@@ -117,7 +118,7 @@ class Bundle:
 
     def __init__(self, log_lines: int) -> None:
         self.errors: list[str] = []
-        self._files: dict[str, str | list[Object]] = {}
+        self._files: dict[str, str | list[Manifest]] = {}
         self._redactor = Redactor()
         self._log_lines = log_lines
 
@@ -128,7 +129,7 @@ class Bundle:
         except Refused as refused:
             self.errors.append(f"{path}: {refused}")
 
-    def add_objects(self, path: str, read: Callable[[], list[Object]]) -> list[Object]:
+    def add_objects(self, path: str, read: Callable[[], list[Manifest]]) -> list[Manifest]:
         """Add the objects that `read` returns as redacted JSON, and return them."""
         try:
             objects = read()
@@ -138,7 +139,7 @@ class Bundle:
         self._files[path] = self._redactor.redact(objects)
         return objects
 
-    def add_logs(self, kubectl: Kubectl, pods: list[Object]) -> None:
+    def add_logs(self, kubectl: Kubectl, pods: list[Manifest]) -> None:
         """Add the current log of each pod's own container, and the previous one if it restarted."""
         for pod in pods:
             name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
@@ -158,7 +159,7 @@ class Bundle:
                 archive.writestr(name, text)
 
 
-def _logs_of(pod: Object) -> Iterator[tuple[str, str, tuple[str, ...]]]:
+def _logs_of(pod: Manifest) -> Iterator[tuple[str, str, tuple[str, ...]]]:
     """Yield the container, the file name suffix and the kubectl flags of each log to collect."""
     for container in pod.get("status", {}).get("containerStatuses", ()):
         if container["name"] in OWN_CONTAINERS:
@@ -192,10 +193,10 @@ def collect(kubectl: Kubectl, name: str, operator_namespace: str, log_lines: int
     return bundle
 
 
-def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Object]:
+def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Manifest]:
     """Return the custom resources of a kind that belong to `cluster`."""
 
-    def cluster_of(spec: Object) -> str:
+    def cluster_of(spec: Manifest) -> str:
         spec, target = spec.get("template", {}).get("spec", spec), spec.get("target")
         if isinstance(target, dict):
             return str(target.get("inPlace", {}).get("clusterName") or target["newCluster"]["name"])
@@ -205,7 +206,7 @@ def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Object]:
     return [each for each in found if cluster_of(each["spec"]) == cluster]
 
 
-def operator_pods(kubectl: Kubectl, namespace: str) -> list[Object]:
+def operator_pods(kubectl: Kubectl, namespace: str) -> list[Manifest]:
     """Return the operator's pods in `namespace`, or else in the cluster's or any namespace."""
     if namespace:
         return kubectl.with_options(namespace=namespace).find("pods", OPERATOR_SELECTOR)

@@ -13,8 +13,9 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import click
 import msgspec
 
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.stores import BackupStore
-from fauna_plugin.kubectl import Kubectl, Object, Refused
+from fauna_plugin.kubectl import Kubectl, Refused
 from fauna_plugin.manifests import copied_spec
 
 BACKUP, CLUSTER = "faunabackups.fauna.dev", "faunaclusters.fauna.dev"
@@ -79,9 +80,9 @@ class StoreOptions:
         if self.store:
             self._given_storage()
 
-    def spec(self, kubectl: Kubectl, name: str) -> Object:
+    def spec(self, kubectl: Kubectl, name: str) -> Manifest:
         """Return the spec in `filename`, or else that of the FaunaCluster `name`, or else {}."""
-        spec: Object = {}
+        spec: Manifest = {}
         if self.filename:
             spec = _spec_in_file(kubectl, self.filename, name)
         elif clusters := _clusters(kubectl, name):
@@ -91,7 +92,7 @@ class StoreOptions:
             spec["image"] = kept | parse_image(self.image)
         return spec
 
-    def locate(self, kubectl: Kubectl, name: str) -> Object:
+    def locate(self, kubectl: Kubectl, name: str) -> Manifest:
         """Return a spec whose `backup.storage` holds the backups of the cluster `name`.
 
         Without a name, the namespace must use only one store. Raises `Refused` if none is known.
@@ -117,12 +118,12 @@ class StoreOptions:
         backup, pod_settings = found[-1]
         return {**pod_settings, **spec, "backup": backup}
 
-    def _given_storage(self) -> Object:
+    def _given_storage(self) -> Manifest:
         url = urlsplit(self.store)
         if url.scheme not in URL_FIELDS or not url.netloc:
             raise click.UsageError(f"--store must be {URL_FORMS}, not {self.store!r}")
         kind, host, path, parameters = URL_FIELDS[url.scheme]
-        fields: Object = dict(parse_qsl(url.query, keep_blank_values=True))
+        fields: Manifest = dict(parse_qsl(url.query, keep_blank_values=True))
         if unknown := sorted(fields.keys() - parameters):
             known = ", ".join(parameters) or "none"
             raise click.UsageError(f"--store has the unknown option {unknown[0]}; known: {known}")
@@ -143,7 +144,7 @@ class StoreOptions:
         return {kind: fields}
 
 
-def parse_image(reference: str) -> Object:
+def parse_image(reference: str) -> Manifest:
     """Return the `spec.image` fields of an image reference.
 
     >>> parse_image("registry:5000/faunadb:1.2"), parse_image("registry:5000/faunadb")
@@ -157,11 +158,11 @@ def parse_image(reference: str) -> Object:
     return {key: value for key, value in fields.items() if value}
 
 
-def _clusters(kubectl: Kubectl, name: str) -> list[Object]:
+def _clusters(kubectl: Kubectl, name: str) -> list[Manifest]:
     return [each for each in kubectl.find(CLUSTER) if each["metadata"]["name"] == name]
 
 
-def _cluster_stores(kubectl: Kubectl, name: str) -> list[tuple[Object, Object]]:
+def _cluster_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manifest]]:
     """Return `spec.backup` and the other spec fields of each cluster that has a store."""
     found = []
     for cluster in _clusters(kubectl, name) if name else kubectl.find(CLUSTER):
@@ -172,7 +173,7 @@ def _cluster_stores(kubectl: Kubectl, name: str) -> list[tuple[Object, Object]]:
     return found
 
 
-def _recorded_stores(kubectl: Kubectl, name: str) -> list[tuple[Object, Object]]:
+def _recorded_stores(kubectl: Kubectl, name: str) -> list[tuple[Manifest, Manifest]]:
     """Return the same as `_cluster_stores` from the status of FaunaBackups, oldest first."""
     records = [
         each["status"]
@@ -188,7 +189,7 @@ def _recorded_stores(kubectl: Kubectl, name: str) -> list[tuple[Object, Object]]
     ]
 
 
-def _spec_in_file(kubectl: Kubectl, filename: str, name: str) -> Object:
+def _spec_in_file(kubectl: Kubectl, filename: str, name: str) -> Manifest:
     """Return the spec of the FaunaCluster `name`, or of the only one, without its restore."""
     convert = ("patch", "--local", "--type=merge", "--patch={}", "-o", "json", "-f", filename)
     text = kubectl.with_options(namespace="").text(*convert)  # the file may name any namespace
@@ -196,13 +197,13 @@ def _spec_in_file(kubectl: Kubectl, filename: str, name: str) -> Object:
     chosen = [each for each in clusters if each["metadata"].get("name") == name] or clusters
     if len(chosen) != 1:
         raise Refused(f"{filename} must contain one FaunaCluster, but it has {len(chosen)}")
-    spec: Object = chosen[0].get("spec") or {}
+    spec: Manifest = chosen[0].get("spec") or {}
     bootstrap = spec.pop("bootstrap", None) or {}
     bootstrap.pop("restore", None)
     return spec | ({"bootstrap": bootstrap} if bootstrap else {})
 
 
-def _documents(text: str) -> Iterator[Object]:
+def _documents(text: str) -> Iterator[Manifest]:
     """Yield the JSON objects in `text`, which kubectl prints one after another."""
     decoder = json.JSONDecoder()
     while text := text.lstrip():

@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 import click
 
+from fauna_operator.model.objects import Manifest
 from fauna_plugin import output
-from fauna_plugin.kubectl import NotFound, Object, Refused
+from fauna_plugin.kubectl import NotFound, Refused
 
 POLL_S = 1.0
 API_OUTAGE_S_MAX = 60.0
@@ -14,10 +15,10 @@ PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 
 
 def wait_with_progress(
-    fetch: Callable[[], Object],
-    is_done: Callable[[Object], bool],
-    describe: Callable[[Object], str] = output.progress,
-) -> Object:
+    fetch: Callable[[], Manifest],
+    is_done: Callable[[Manifest], bool],
+    describe: Callable[[Manifest], str] = output.progress,
+) -> Manifest:
     """Poll a resource until `is_done`, printing its progress, and return its final version.
 
     API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.

@@ -6,17 +6,15 @@ object has been waiting for `SLOW_START_S`, so a normal start costs no additiona
 """
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Sequence
 
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import Refused
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import container_status
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem, pod_problem
-
-Object = Mapping[str, Any]
 
 SLOW_START_S = 5.0
 PENDING_S_MAX = 15.0  # a pod that is Pending for longer is reported even without a known cause

@@ -12,7 +12,7 @@ skips discovery by calling its `request` method with the fixed paths in `PATHS`.
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
@@ -25,8 +25,7 @@ from kubernetes.aio.dynamic.exceptions import DynamicApiError
 from yaml import YAMLError
 
 from fauna_operator.errors import Refused, Stale, Unreachable, error_message
-
-Object = dict[str, Any]
+from fauna_operator.model.objects import Manifest, Object
 
 TIMEOUT_S = 10.0
 # One reconcile makes about ten reads in parallel, and an open TLS connection was measured at 200
@@ -66,35 +65,35 @@ class Kubernetes(Protocol):
         """Return the current object, or None if it does not exist."""
         ...
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> Sequence[Object]:
         """List objects by label selector. Use "" for all namespaces or a cluster-scoped kind."""
         ...
 
-    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+    async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
         """List the Events about the object with this UID."""
         ...
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Object:
         """Create an object. Raises `Stale` if it already exists."""
         ...
 
-    async def dry_run(self, manifest: Object) -> None:
+    async def dry_run(self, manifest: Manifest) -> None:
         """Validate and admit a new object without storing it. Unknown fields raise `Refused`."""
         ...
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Object:
         """Patch an object, or its status, by server-side apply or else by JSON merge patch.
 
         A `resourceVersion` in the manifest is a precondition.
         """
         ...
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Object:
         """Replace the entire status. Raises `Stale` if the resource changed since it was read."""
         ...
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         """Delete an object if it matches `preconditions`. `force` skips the grace period.
 
@@ -122,25 +121,27 @@ class Kube:
         except Stale:
             return None
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> Sequence[Object]:
         """List objects. The request has no resourceVersion, so the result is never stale."""
         query = [("labelSelector", selector)] if selector else []
         decoded = await self._call("get", _path(kind, namespace), query=query)
         type_meta = {"apiVersion": decoded["apiVersion"], "kind": kind}  # list items omit these
         return [{**item, **type_meta} for item in decoded["items"]]
 
-    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+    async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
         """List the Events about the object with this UID."""
         query = [("fieldSelector", f"regarding.uid={uid}")]
         return list((await self._call("get", _path("Event", namespace), query=query))["items"])
 
-    async def find_metadata(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find_metadata(
+        self, kind: str, namespace: str, selector: str = ""
+    ) -> Sequence[Object]:
         """List only the `metadata` of objects."""
         query = [("labelSelector", selector)] if selector else []
         decoded = await self._call("get", _path(kind, namespace), query=query, accept=METADATA_ONLY)
         return [item["metadata"] for item in decoded["items"] or ()]  # null for an empty list
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Object:
         """Create an object. Raises `Stale` if it already exists."""
         path = _path(manifest["kind"], manifest["metadata"].get("namespace", ""))
         query = [("fieldManager", FIELD_MANAGER)]
@@ -148,13 +149,13 @@ class Kube:
             query.append(("fieldValidation", "Strict"))
         return await self._call("post", path, body=manifest, query=query)
 
-    async def dry_run(self, manifest: Object) -> None:
+    async def dry_run(self, manifest: Manifest) -> None:
         """Validate and admit a new object without storing it. Unknown fields raise `Refused`."""
         path = _path(manifest["kind"], manifest["metadata"]["namespace"])
         query = [("dryRun", "All"), ("fieldValidation", "Strict")]
         await self._call("post", path, body=manifest, query=query)
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Object:
         """Patch an object or its status. See `Kubernetes.patch`."""
         metadata = manifest["metadata"]
         path = _path(manifest["kind"], metadata.get("namespace", ""), metadata["name"])
@@ -168,17 +169,17 @@ class Kube:
             content_type=f"application/{content}",
         )
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Object:
         """Replace the entire status. Raises `Stale` if the resource changed since it was read."""
         metadata = resource["metadata"]
         path = _path(resource["kind"], metadata["namespace"], metadata["name"])
         return await self._call("put", f"{path}/status", body=resource)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         """Delete an object if it matches `preconditions`. See `Kubernetes.delete`."""
-        body: Object = {
+        body: Manifest = {
             "kind": "DeleteOptions",
             "apiVersion": "v1",
             "preconditions": preconditions,
@@ -193,7 +194,7 @@ class Kube:
         verb: str,
         path: str,
         *,
-        body: Object | None = None,
+        body: Manifest | None = None,
         query: list[tuple[str, str]] | None = None,
         content_type: str = "application/json",
         accept: str = "application/json",
@@ -219,7 +220,7 @@ class Kube:
             reason = error_message(error) or type(error).__name__
             raise Unreachable(f"{verb} {path}: {reason}") from error
         _check_clock_skew(response.headers)
-        decoded: Object = msgspec.json.decode(text)
+        decoded: Manifest = msgspec.json.decode(text)
         for item in (decoded, *(decoded.get("items") or ())):
             # managedFields is about half of an object's size, and the server keeps it when a write
             # omits it.

@@ -8,12 +8,11 @@ of the resources named in its labels.
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.backup.reconciler import is_finished
 from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.restores import ACCEPTED
 from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
-from fauna_operator.runtime.reconciler import Key
 from fauna_operator.runtime.workqueue import WorkQueue
 
 CUSTOM_KINDS = (

@@ -8,10 +8,11 @@ in the store.
 
 import logging
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import backups
+from fauna_operator.model.objects import Object
 
 log = logging.getLogger(__name__)
 

@@ -16,8 +16,9 @@ import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import OperatorError, Stale, Unreachable
+from fauna_operator.model.objects import Manifest, Object
 
 log = logging.getLogger(__name__)
 
@@ -164,7 +165,7 @@ class Lease:
             self._observed = (renewal, received_at_s)
         return requested_at_s - self._observed[1] > self._timings.lease_s
 
-    def _manifest(self, metadata: Object, spec: Object, timestamp: str) -> Object:
+    def _manifest(self, metadata: Object, spec: Object, timestamp: str) -> Manifest:
         return {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",

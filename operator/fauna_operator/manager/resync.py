@@ -11,17 +11,18 @@ import ctypes
 import hashlib
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import msgspec
 
-from fauna_operator.clients.kube import Kube, Kubernetes, Object
+from fauna_operator.clients.kube import Kube, Kubernetes
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, EventHandler
 from fauna_operator.manager.watchdog import RELIST, Watchdog
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.names import CLUSTER
+from fauna_operator.model.objects import Object
 from fauna_operator.runtime.metrics import Metrics
 
 log = logging.getLogger(__name__)
@@ -62,9 +63,9 @@ async def run_resync(
         await asyncio.sleep(RESYNC_INTERVAL_S)
 
 
-async def root_secret_versions(kube: Kubernetes, clusters: list[Object]) -> list[Object]:
+async def root_secret_versions(kube: Kubernetes, clusters: Sequence[Object]) -> list[Object]:
     """Return a stand-in with the cluster's label for each root Secret that a spec names."""
-    found = []
+    found: list[Object] = []
     for cluster in clusters:
         namespace, name = cluster["metadata"]["namespace"], cluster["metadata"]["name"]
         wanted = cluster["spec"].get("auth", {}).get("rootSecret", {}).get("name")
@@ -76,14 +77,14 @@ async def root_secret_versions(kube: Kubernetes, clusters: list[Object]) -> list
     return found
 
 
-async def _list_nodes(kube: Kube) -> list[Object]:
+async def _list_nodes(kube: Kube) -> Sequence[Object]:
     """Return all Nodes, or [] if the operator is not permitted to list them.
 
     Every kubelet heartbeat changes a Node's resourceVersion. It is replaced by a hash of the
     labels, spec and readiness, so that heartbeats do not count as changes.
     """
     try:
-        nodes = await kube.find("Node", "")
+        nodes = [dict(node) for node in await kube.find("Node", "")]
     except Refused:
         return []
     for node in nodes:

@@ -13,7 +13,8 @@ from typing import Literal
 import msgspec
 
 from fauna_operator.model.identity import ClusterIdentity
-from fauna_operator.model.observed import ConfigurationId, Manifest
+from fauna_operator.model.objects import Manifest
+from fauna_operator.model.observed import ConfigurationId
 from fauna_operator.model.restores import RestoreRequest, RestoreStatus
 from fauna_operator.model.root_secrets import RootSecretSet
 

@@ -20,11 +20,11 @@ from fauna_operator.model.certificates import (
 )
 from fauna_operator.model.desired import Spec
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import Job, RestoreRequest
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
-Manifest = dict[str, Any]
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
 
 
@@ -236,7 +236,7 @@ class Inventory(msgspec.Struct, frozen=True):
     pvcs: tuple[Pvc, ...] = ()
     predecessor_pods: tuple[Pod, ...] = ()  # of a deleted FaunaCluster with the same name
     # Services, ConfigMaps, NetworkPolicies and PodDisruptionBudgets by "Kind/name".
-    objects: Mapping[str, Manifest] = {}
+    objects: Mapping[str, Object] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
     backup_certificate: Certificate | None = None
     certificate_users: tuple[CertificateUser, ...] = ()

@@ -4,15 +4,13 @@ Members, Jobs and the log archiver all report through `Problem`. This module der
 status. `clients/diagnosis.py` adds the causes that Kubernetes records only in Events.
 """
 
-from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, STARTING_REASONS, container_status
-
-Object = Mapping[str, Any]
+from fauna_operator.model.objects import Object
 
 DETAIL_CHARS_MAX = 400
 # Part of the API server's message. This rejection has the same status and reason as any other.

@@ -14,10 +14,9 @@ import msgspec
 
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import PERSISTENT_REASONS, Problem
 from fauna_operator.model.stores import BackupStore
-
-Manifest = dict[str, Any]
 
 # The phases, in the order in which they can occur.
 PENDING, VALIDATING, SAFETY_BACKUP, CREATING = "Pending", "Validating", "SafetyBackup", "Creating"
@@ -149,10 +148,10 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     created: str
     spec: RestoreSpec
     status: RestoreStatus
-    resource: Manifest
+    resource: Object
 
     @classmethod
-    def from_resource(cls, resource: Manifest) -> "RestoreRequest":
+    def from_resource(cls, resource: Object) -> "RestoreRequest":
         """Parse a FaunaRestore. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         return cls(

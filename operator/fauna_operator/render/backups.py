@@ -8,19 +8,17 @@ Exit code 64 means invalid arguments, so it fails the Job without a retry.
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
-
-Manifest = dict[str, Any]
 
 SCRATCH = "/scratch"
 EX_USAGE = 64

@@ -20,8 +20,7 @@ import msgspec
 from fauna_operator.model import Spec, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import quantity
-
-Manifest = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 KINDS = ("member", "backup", "restore", "archive")
 MERGE_KEYS = {

@@ -4,13 +4,10 @@ Neither has an owner reference. They outlive the FaunaCluster, so that deleting 
 not delete any data.
 """
 
-from typing import Any
-
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
-
-Manifest = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 
 def encode_identity(identity: ClusterIdentity) -> str:

@@ -1,14 +1,11 @@
 """The manifest of the Job that reads a copied volume without starting a member on it."""
 
-from typing import Any
-
 from fauna_operator.model import Desired, Pvc, names
 from fauna_operator.model.containers import CONTAINER
+from fauna_operator.model.objects import Manifest
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.pods import DATA_DIR
 from fauna_operator.render.security import container_security_context, pod_security_context
-
-Manifest = dict[str, Any]
 
 BACKOFF_LIMIT = 3
 FINISHED_JOB_TTL_S = 600  # its pod blocks the deletion of the PVC, and the Job is safe to repeat

@@ -5,16 +5,14 @@ often usable only from there. The pod has no cluster label, so the operator igno
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from fauna_operator.model import Spec, names
 from fauna_operator.model.containers import CONTAINER
+from fauna_operator.model.objects import Manifest
 from fauna_operator.render.customize import customize, is_customized, pod_template
 from fauna_operator.render.pods import job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
-
-Manifest = dict[str, Any]
 
 CPU_LIMIT = "500m"  # unless the spec has one; a ResourceQuota on limits.cpu requires it
 

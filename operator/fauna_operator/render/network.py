@@ -1,11 +1,8 @@
 """The Services, the CA ConfigMap and the PodDisruptionBudget of a cluster."""
 
-from typing import Any
-
 from fauna_operator.model import Desired, names
 from fauna_operator.model.desired import ServiceOptions, quorum
-
-Manifest = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 
 def services(desired: Desired, *, read_replicas_only: bool = False) -> tuple[Manifest, ...]:

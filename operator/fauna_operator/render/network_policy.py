@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fauna_operator.model import Desired, names
-
-Manifest = dict[str, Any]
+from fauna_operator.model.objects import Manifest
 
 ADMIN_COMPONENTS = ("archive", "backup", "member")
 OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of the policy

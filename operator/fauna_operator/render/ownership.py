@@ -8,12 +8,8 @@ Note: labels and owner references prevent accidents and name squatting. They do 
 may write that kind of object, because such a user can also edit the genuine one.
 """
 
-from collections.abc import Mapping
-from typing import Any
-
 from fauna_operator.model import Desired, names
-
-Object = Mapping[str, Any]
+from fauna_operator.model.objects import Object
 
 
 def is_managed(item: Object, label: str, value: str) -> bool:
@@ -29,7 +25,7 @@ def belongs_to_cluster(item: Object, cluster: str) -> bool:
     )
 
 
-def if_own(item: dict[str, Any] | None, cluster: str) -> dict[str, Any] | None:
+def if_own(item: Object | None, cluster: str) -> Object | None:
     """Return `item` if it belongs to the cluster, and otherwise None."""
     return item if item is not None and belongs_to_cluster(item, cluster) else None
 

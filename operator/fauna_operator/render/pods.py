@@ -6,16 +6,13 @@ golden test pins it, so that an operator upgrade cannot restart members by accid
 By default, pods satisfy the "restricted" Pod Security Standard and have no service account token.
 """
 
-from typing import Any
-
 from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template
 from fauna_operator.render.security import container_security_context, pod_security_context
-
-Manifest = dict[str, Any]
 
 DATA_DIR = "/var/lib/faunadb"
 TLS_DIR = "/etc/faunadb/tls"

@@ -7,21 +7,18 @@ The Job uses the members' node selector and tolerations and has no service accou
 differ from a member's, so Services and the PodDisruptionBudget do not select it.
 """
 
-from typing import Any
-
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
-
-Manifest = dict[str, Any]
 
 BACKOFF_LIMIT = 3
 # Exit codes that a retry cannot fix: invalid arguments (64) and corrupt backup data (78).
@@ -103,7 +100,7 @@ def auto_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
     }
 
 
-def is_automatic(resource: Manifest) -> bool:
+def is_automatic(resource: Object) -> bool:
     """Return whether a FaunaRestore was created by the operator after a total loss."""
     labels = resource["metadata"].get("labels") or {}
     return bool(labels.get(names.COMPONENT) == names.AUTO_RESTORE)

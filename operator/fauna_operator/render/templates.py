@@ -6,14 +6,11 @@ It is owned by the FaunaCluster, so a recreated cluster starts without a history
 Note: unparsable content is treated as an empty history, never as a failed rollout.
 """
 
-from typing import Any
-
 import msgspec
 
 from fauna_operator.model import Desired, Spec, TemplateHistory, names
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.render.ownership import is_owned_by
-
-Manifest = dict[str, Any]
 
 
 def template_config_map(desired: Desired, history: TemplateHistory) -> Manifest:
@@ -38,7 +35,7 @@ def template_config_map(desired: Desired, history: TemplateHistory) -> Manifest:
     }
 
 
-def parse_template_history(config_map: Manifest | None, desired: Desired) -> TemplateHistory:
+def parse_template_history(config_map: Object | None, desired: Desired) -> TemplateHistory:
     """Parse the ConfigMap. Returns an empty history if it is missing, malformed or not owned."""
     if config_map is None or not is_owned_by(config_map, desired.uid):
         return TemplateHistory()

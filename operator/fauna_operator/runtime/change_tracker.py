@@ -32,9 +32,9 @@ class ChangeTracker:
         self._known: dict[ObjectRef, tuple[str, Key]] = {}
         self._counts: Counter[Key] = Counter()
         self._global_count = 0  # changes that affect every cluster
-        self._listed_at_s: dict[Key, float] = {}  # (kind, namespace) -> time of the last list
+        self._listed_at_s: dict[tuple[str, str], float] = {}  # by kind and namespace
 
-    def expect(self, lists: Iterable[Key]) -> None:
+    def expect(self, lists: Iterable[tuple[str, str]]) -> None:
         """Require each of these (kind, namespace) pairs to be listed every `LIST_AGE_S_MAX`."""
         self._listed_at_s = dict.fromkeys(lists, float("-inf"))
 

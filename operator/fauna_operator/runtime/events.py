@@ -4,11 +4,11 @@ import secrets
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.actions import Event
+from fauna_operator.model.objects import Manifest
 
 CONTROLLER = "fauna.dev/fauna-operator"
 MESSAGE_CHARS_MAX = 1000
@@ -20,7 +20,7 @@ def event_manifest(
     labels: Mapping[str, str],
     event: Event,
     now: float,
-) -> Object:
+) -> Manifest:
     """Return an Event manifest. `regarding` has the `kind`, `name` and `uid` of its subject."""
     timestamp = datetime.fromtimestamp(now, UTC).isoformat(timespec="microseconds")
     return {

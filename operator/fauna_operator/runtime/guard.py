@@ -8,9 +8,11 @@
 Merge patches and deletes need no check. They carry the UID of an object that was observed as own.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import (
     CreateRefused,
     NameConflict,
@@ -20,6 +22,7 @@ from fauna_operator.errors import (
     Unreachable,
 )
 from fauna_operator.model import Spec, names
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
 from fauna_operator.render.restrictions import RESTRICTIONS
@@ -35,15 +38,15 @@ class GuardedKubernetes:
         """Return the current object, or None if it does not exist."""
         return await self._kube.get(kind, namespace, name)
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> Sequence[Object]:
         """List objects by label selector."""
         return await self._kube.find(kind, namespace, selector)
 
-    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+    async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
         """List the Events about the object with this UID."""
         return await self._kube.find_events(namespace, uid)
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Object:
         """Create an object. Also raises `NotAllowed`, `NameConflict` and `CreateRefused`."""
         _require_allowed(manifest)
         try:
@@ -57,28 +60,28 @@ class GuardedKubernetes:
         except Unreachable as error:  # for example, an admission webhook is down
             raise Unreachable(creation_failure(manifest, error)) from error
 
-    async def dry_run(self, manifest: Object) -> None:
+    async def dry_run(self, manifest: Manifest) -> None:
         """Validate and admit a new object without storing it."""
         await self._kube.dry_run(manifest)
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Object:
         """Patch an object. A server-side apply also raises `NotAllowed` and `NameConflict`."""
         if apply:
             _require_allowed(manifest)
             await self._require_own_name(manifest)
         return await self._kube.patch(manifest, apply=apply, status=status)
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Object:
         """Replace the entire status."""
         return await self._kube.replace_status(resource)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         """Delete an object if it matches `preconditions`."""
         await self._kube.delete(kind, namespace, name, preconditions, force=force)
 
-    async def _require_own_name(self, manifest: Object) -> None:
+    async def _require_own_name(self, manifest: Manifest) -> None:
         """Raise `NameConflict` if an object that is not the cluster's has the manifest's name."""
         kind, metadata = manifest["kind"], manifest["metadata"]
         namespace, name = metadata["namespace"], metadata["name"]
@@ -94,7 +97,7 @@ class GuardedKubernetes:
             raise NameConflict(conflict_message(kind, name, cluster))
 
 
-def _require_allowed(manifest: Object) -> None:
+def _require_allowed(manifest: Manifest) -> None:
     """Raise `NotAllowed` if the object would run a forbidden image or use a forbidden store."""
     match manifest["kind"]:
         case "Pod":

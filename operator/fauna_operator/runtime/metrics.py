@@ -10,9 +10,8 @@ Note: a standby does not observe any resources, so it exports no series for them
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any
 
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -20,11 +19,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.restores import COMPLETED, PENDING
 from fauna_operator.render.restores import is_automatic
-
-Key = tuple[str, str]  # namespace, name
-Object = Mapping[str, Any]
 
 BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0)
 CONDITION_STATUSES = ("True", "False", "Unknown")
@@ -53,7 +50,7 @@ class Metrics:
 
     def __init__(self) -> None:
         self.is_leader = False
-        self.stream_times: dict[Key, float] = {}  # (namespace, resource) -> Unix time
+        self.stream_times: dict[tuple[str, str], float] = {}  # (namespace, plural) -> Unix time
         self.relist_time = 0.0  # Unix time
         self._stats: dict[Key, ReconcileStats] = {}
         self._resources: dict[str, dict[Key, Object]] = {}

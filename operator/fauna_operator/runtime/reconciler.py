@@ -7,12 +7,11 @@ current state, the pure function `plan` decides what to do, and `act` writes to 
 
 from abc import ABC, abstractmethod
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import has_foreign_status
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.runtime.guard import GuardedKubernetes
-
-Key = tuple[str, str]  # namespace, name
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
 

@@ -16,7 +16,8 @@ from contextlib import suppress
 
 from fauna_operator.errors import OperatorError, Stale
 from fauna_operator.model import Blocked
-from fauna_operator.runtime.reconciler import BACKOFF_S, Key, Reconciler, backoff_s
+from fauna_operator.model.objects import Key
+from fauna_operator.runtime.reconciler import BACKOFF_S, Reconciler, backoff_s
 
 log = logging.getLogger(__name__)
 

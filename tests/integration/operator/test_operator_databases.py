@@ -13,11 +13,11 @@ import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.database_api import Connection, DatabaseClient
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Object
 from fauna_operator.model.root_secrets import ENTRY, RootSecret, RootSecretSet
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.errors import Refused, Stale, Unreachable
+from fauna_operator.model.objects import Manifest
 
 
 class Crash(BaseException):
@@ -41,19 +41,19 @@ class Faults:
 class FaultyApiServer:
     """Kubernetes objects keyed by kind and name, with a `log` of attempted writes."""
 
-    objects: dict[tuple[str, str], Object] = field(default_factory=dict)
-    stale_view: dict[tuple[str, str], Object] = field(default_factory=dict)
+    objects: dict[tuple[str, str], Manifest] = field(default_factory=dict)
+    stale_view: dict[tuple[str, str], Manifest] = field(default_factory=dict)
     faults: Faults = field(default_factory=Faults)
     last_id: int = 0  # the last uid or resourceVersion
     log: list[str] = field(default_factory=list)
     dry_run_error: str = ""  # the message with which dry runs are rejected
 
-    async def get(self, kind: str, namespace: str, name: str) -> Object | None:
+    async def get(self, kind: str, namespace: str, name: str) -> Manifest | None:
         self._begin_read()
         found = self._visible_objects().get((kind, name))
         return copy.deepcopy(found) if found else None
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Manifest]:
         self._begin_read()
         wanted = dict(term.partition("=")[::2] for term in selector.split(",") if term)
         return [
@@ -62,12 +62,12 @@ class FaultyApiServer:
             if item_kind == kind and wanted.items() <= item["metadata"].get("labels", {}).items()
         ]
 
-    async def dry_run(self, manifest: Object) -> None:
+    async def dry_run(self, manifest: Manifest) -> None:
         self._begin_read()
         if self.dry_run_error:
             raise Refused(self.dry_run_error, code="403")
 
-    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+    async def find_events(self, namespace: str, uid: str) -> list[Manifest]:
         events = await self.find("Event", namespace)
         return [event for event in events if event["regarding"]["uid"] == uid]
 
@@ -79,11 +79,11 @@ class FaultyApiServer:
         self.last_id += 1
         return self.last_id
 
-    def _bump_version(self, item: Object) -> Object:
+    def _bump_version(self, item: Manifest) -> Manifest:
         item["metadata"]["resourceVersion"] = str(self._next_id())
         return item
 
-    def _visible_objects(self) -> dict[tuple[str, str], Object]:
+    def _visible_objects(self) -> dict[tuple[str, str], Manifest]:
         return self.stale_view if self.faults.stale and self.stale_view else self.objects
 
     def _begin_read(self) -> None:
@@ -106,7 +106,7 @@ class FaultyApiServer:
             self.faults.lose_response = False
             raise Unreachable("the response was lost")
 
-    def _check_preconditions(self, live: Object, preconditions: Mapping[str, Any]) -> None:
+    def _check_preconditions(self, live: Manifest, preconditions: Mapping[str, Any]) -> None:
         for key in ("uid", "resourceVersion"):
             if key in preconditions and preconditions[key] != live["metadata"][key]:
                 raise Stale(f"{live['metadata']['name']} changed")

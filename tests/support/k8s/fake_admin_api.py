@@ -23,9 +23,10 @@ import msgspec
 from aiohttp import web
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.clients.kube import Kube, Object, connect
+from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import names
+from fauna_operator.model.objects import Manifest, Object
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, ClusterEnvironment
 
@@ -58,13 +59,13 @@ class FakeAdminApi:
 
     async def sync(self) -> None:
         """Load the objects from the API server, advance the model and write back status changes."""
-        found: dict[str, dict[tuple[str, str], Object]] = {}
+        found: dict[str, dict[tuple[str, str], Manifest]] = {}
         for kind in KINDS:
             for item in await self.kube.find(
                 kind, "", "" if kind == names.KIND else MEMBER_SELECTOR
             ):
                 metadata = item["metadata"]
-                found.setdefault(metadata["namespace"], {})[kind, metadata["name"]] = item
+                found.setdefault(metadata["namespace"], {})[kind, metadata["name"]] = dict(item)
         for namespace, objects in found.items():
             env = self.environments.setdefault(namespace, ClusterEnvironment())
             old_status = {key: item.get("status") for key, item in objects.items()}
@@ -88,9 +89,9 @@ class FakeAdminApi:
         ]
         return ready.count("True")
 
-    async def _start_pod(self, namespace: str, pod: Object) -> Object:
+    async def _start_pod(self, namespace: str, pod: Manifest) -> Manifest:
         """Return the pod's status. If it is running, also start listening on its address."""
-        status: Object = pod["status"]
+        status: Manifest = pod["status"]
         if "podIP" not in status:
             return status
         member_id = int(pod["metadata"]["labels"][names.MEMBER_ID])
@@ -105,7 +106,7 @@ class FakeAdminApi:
             self.listening[ip] = namespace, member_id
         return {**status, "podIP": ip, "podIPs": [{"ip": ip}]}
 
-    async def _patch_status(self, item: Object) -> None:
+    async def _patch_status(self, item: Manifest) -> None:
         metadata = item["metadata"]
         identity = {key: metadata[key] for key in ("namespace", "name")}
         fields = {key: item[key] for key in ("apiVersion", "kind", "status")}

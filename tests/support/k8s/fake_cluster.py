@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import (
@@ -27,6 +26,7 @@ from fauna_operator.model import (
     Progress,
     names,
 )
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
@@ -69,13 +69,13 @@ class ClusterEnvironment(FaultyApiServer):
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Manifest]:
         found = await super().find(kind, namespace, selector)
         if self.shuffle is not None:
             self.shuffle.shuffle(found)
         return found
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Manifest:
         key = (manifest["kind"], manifest["metadata"]["name"])
         if key[0] == "Event":  # Events are best effort and do not count as writes
             self.events.append((manifest["reason"], manifest["note"]))
@@ -90,7 +90,7 @@ class ClusterEnvironment(FaultyApiServer):
         self._finish_write()
         return stored
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         key = (manifest["kind"], manifest["metadata"]["name"])
         self._begin_write(f"patch {key}")
         live = self.objects.get(key)
@@ -113,7 +113,7 @@ class ClusterEnvironment(FaultyApiServer):
         self._finish_write()
         return copy.deepcopy(stored)
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Manifest:
         live = self.objects[resource["kind"], resource["metadata"]["name"]]
         if live.get("status") == resource["status"]:  # a real API server skips a no-op update
             self._check_preconditions(live, resource["metadata"])
@@ -126,7 +126,7 @@ class ClusterEnvironment(FaultyApiServer):
         return stored
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
@@ -215,7 +215,7 @@ class ClusterEnvironment(FaultyApiServer):
         )
         return live_voters[0] if 2 * len(live_voters) > len(self.voters) else None
 
-    def put(self, manifest: Object) -> Object:
+    def put(self, manifest: Manifest) -> Manifest:
         """Store an object as the API server would."""
         stored = copy.deepcopy(manifest)
         stored["metadata"]["uid"] = f"uid-{self._next_id()}"
@@ -399,11 +399,11 @@ class ClusterEnvironment(FaultyApiServer):
         return self.directories[uid]
 
 
-def _has_missing_class(pvc: Object | None) -> bool:
+def _has_missing_class(pvc: Manifest | None) -> bool:
     return pvc is not None and pvc["spec"].get("storageClassName") == MISSING_CLASS
 
 
-def _merged(live: Object, manifest: Object) -> Object:
+def _merged(live: Manifest, manifest: Manifest) -> Manifest:
     for key, value in manifest.items():
         if key == "metadata":
             for part in ("labels", "annotations"):
@@ -422,7 +422,7 @@ def _merged(live: Object, manifest: Object) -> Object:
     return live
 
 
-def resource(**spec: Any) -> Object:
+def resource(**spec: Any) -> Manifest:
     """Return a minimal FaunaCluster manifest with the given spec fields."""
     return {
         "apiVersion": names.API_VERSION,

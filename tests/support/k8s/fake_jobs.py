@@ -11,12 +11,12 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
 from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.objects import Manifest
 from support.k8s.api_faults import FaultyApiServer
 
 NAMESPACE, CLUSTER = "default", "orders"
@@ -39,7 +39,7 @@ class BackupEnvironment(FaultyApiServer):
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Manifest:
         key = (manifest["kind"], manifest["metadata"]["name"])
         self._begin_write(f"create {key[0]} {key[1]}")
         if key in self.objects:
@@ -52,7 +52,7 @@ class BackupEnvironment(FaultyApiServer):
         self._finish_write()
         return stored
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         key = (manifest["kind"], manifest["metadata"]["name"])
         self._begin_write(f"patch {key[0]} {key[1]}")
         live = self.objects.get(key)
@@ -74,7 +74,7 @@ class BackupEnvironment(FaultyApiServer):
         self._finish_write()
         return stored
 
-    async def replace_status(self, resource: Object) -> Object:
+    async def replace_status(self, resource: Manifest) -> Manifest:
         self._begin_write(f"status {resource['metadata']['name']}")
         key = (resource["kind"], resource["metadata"]["name"])
         live = self.objects.get(key)
@@ -93,7 +93,7 @@ class BackupEnvironment(FaultyApiServer):
         return copy.deepcopy(live)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
@@ -105,7 +105,7 @@ class BackupEnvironment(FaultyApiServer):
 
     # -- Actions of users and Kubernetes controllers -------------------------------------------
 
-    def put(self, manifest: Object) -> Object:
+    def put(self, manifest: Manifest) -> Manifest:
         """Store an object as the API server would."""
         stored = copy.deepcopy(manifest)
         stored["metadata"].setdefault("namespace", NAMESPACE)
@@ -157,13 +157,13 @@ class BackupEnvironment(FaultyApiServer):
                 return True
         return False
 
-    def status(self, name: str) -> Object:
-        found: Object = self.objects["FaunaBackup", name].get("status", {})
+    def status(self, name: str) -> Manifest:
+        found: Manifest = self.objects["FaunaBackup", name].get("status", {})
         return found
 
     # -- Internals -----------------------------------------------------------------------------
 
-    def _check_job(self, manifest: Object) -> None:
+    def _check_job(self, manifest: Manifest) -> None:
         """Check that the Job's backup is recorded in the status and that no other one is
         running.
         """
@@ -198,7 +198,7 @@ class BackupEnvironment(FaultyApiServer):
             if running and labels.get(names.COMPONENT) == "backup":
                 yield labels
 
-    def _sync_job(self, name: str, job: Object) -> None:
+    def _sync_job(self, name: str, job: Manifest) -> None:
         status = job.setdefault("status", {})
         if any(each["type"] in ("Complete", "Failed") for each in status.get("conditions", ())):
             return
@@ -236,7 +236,7 @@ class BackupEnvironment(FaultyApiServer):
             )
         self._bump_version(job)
 
-    def _step_pod(self, pod: Object) -> None:
+    def _step_pod(self, pod: Manifest) -> None:
         """Simulate one step of `faunadb backup` or `faunadb delete-backup`."""
         if pod["status"]["phase"] != "Running":
             return
@@ -276,7 +276,7 @@ class BackupEnvironment(FaultyApiServer):
                     changed = True
 
 
-def result(backup_id: str, verified: str, **more: Any) -> Object:
+def result(backup_id: str, verified: str, **more: Any) -> Manifest:
     """Return the result that `faunadb backup` prints as its last line."""
     return {
         "backup_id": backup_id,
@@ -297,7 +297,7 @@ def result(backup_id: str, verified: str, **more: Any) -> Object:
     }
 
 
-def backup(name: str = "one", **spec: Any) -> Object:
+def backup(name: str = "one", **spec: Any) -> Manifest:
     """Return a minimal FaunaBackup manifest with the given spec fields."""
     return {
         "apiVersion": names.API_VERSION,
@@ -335,18 +335,18 @@ def has_finalizer(env: BackupEnvironment, name: str = "one") -> bool:
     return FINALIZER in found["metadata"].get("finalizers", ())
 
 
-def _job_args(manifest: Object) -> dict[str, str]:
+def _job_args(manifest: Manifest) -> dict[str, str]:
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
     verb, *flags = container["args"]
     found = dict(flag.split("=", 1) for flag in flags)
     return {**found, "verb": verb, "name": found["--backup-id"].rpartition("-")[0]}
 
 
-def _owner_uids(item: Object) -> set[str]:
+def _owner_uids(item: Manifest) -> set[str]:
     return {owner["uid"] for owner in item["metadata"].get("ownerReferences") or ()}
 
 
-def _terminate(pod: Object, code: int, message: str) -> None:
+def _terminate(pod: Manifest, code: int, message: str) -> None:
     terminated = {
         "exitCode": code,
         "message": message,
@@ -358,5 +358,5 @@ def _terminate(pod: Object, code: int, message: str) -> None:
     }
 
 
-def _finish_job(status: Object, kind: str, reason: str) -> None:
+def _finish_job(status: Manifest, kind: str, reason: str) -> None:
     status.setdefault("conditions", []).append({"type": kind, "status": "True", "reason": reason})

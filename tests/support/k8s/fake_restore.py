@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
@@ -29,6 +28,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
@@ -80,11 +80,11 @@ class RestoreEnvironment(ClusterEnvironment):
     job_fails: bool = False
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
-    inspections: dict[str, Object] = field(default_factory=dict)  # the results, by Job name
+    inspections: dict[str, Manifest] = field(default_factory=dict)  # the results, by Job name
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Manifest]:
         if kind == POD and selector.startswith("batch.kubernetes.io/job-name="):
             job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
@@ -105,14 +105,14 @@ class RestoreEnvironment(ClusterEnvironment):
             return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]
         return await super().find(kind, namespace, selector)
 
-    async def create(self, manifest: Object) -> Object:
+    async def create(self, manifest: Manifest) -> Manifest:
         stored = copy.deepcopy(manifest)
         if stored["kind"] == "FaunaBackup":
             stored["status"] = {"phase": "Pending"}
         return await super().create(stored)
 
     async def delete(
-        self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
     ) -> None:
         self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
@@ -132,7 +132,7 @@ class RestoreEnvironment(ClusterEnvironment):
             del self.objects[kind, name]
         self._finish_write()
 
-    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Manifest:
         if manifest["metadata"].get("labels", {}).get(names.QUARANTINED):
             live = self.objects[manifest["kind"], manifest["metadata"]["name"]]
             member_id = int(live["metadata"]["name"].rpartition("-")[2])
@@ -257,7 +257,7 @@ class RestoreEnvironment(ClusterEnvironment):
         self._catch_up()
         self.commit_writes()
 
-    def _run_pod(self, name: str, item: Object) -> None:
+    def _run_pod(self, name: str, item: Manifest) -> None:
         member_id = int(item["metadata"]["labels"][names.MEMBER_ID])
         if member_id in self.kubelet_down:
             return
@@ -283,7 +283,7 @@ class RestoreEnvironment(ClusterEnvironment):
                     "exitCode": 78,
                     "message": '{"reason": "identity", "detail": "other"}',
                 }
-                state: Object = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
+                state: Manifest = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
                 state |= {"name": "faunadb", "lastState": {"terminated": terminated}}
                 item["status"] = {"phase": "Running", "containerStatuses": [state]}
                 item["status"]["podIP"] = f"10.0.0.{member_id}"
@@ -306,7 +306,7 @@ class RestoreEnvironment(ClusterEnvironment):
             "conditions": [ready],
         }
 
-    def _run_job(self, job: Object) -> None:
+    def _run_job(self, job: Manifest) -> None:
         container = job["spec"]["template"]["spec"]
         if "--dry-run" in container["containers"][0]["args"]:
             if not self.unreadable:
@@ -345,7 +345,7 @@ class RestoreEnvironment(ClusterEnvironment):
         )
         job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
 
-    def _inspect(self, job: Object, disk: Disk) -> None:
+    def _inspect(self, job: Manifest, disk: Disk) -> None:
         self.inspections[job["metadata"]["name"]] = {
             "state": "member" if disk.last else "empty",
             "cluster_id": disk.cluster_id,
@@ -358,7 +358,7 @@ class RestoreEnvironment(ClusterEnvironment):
 
     # -- Actions of users ----------------------------------------------------------------------
 
-    def request_restore(self, source: Object, name: str, **in_place: Any) -> None:
+    def request_restore(self, source: Manifest, name: str, **in_place: Any) -> None:
         """Create a confirmed in-place FaunaRestore."""
         cluster = self.objects[names.KIND, NAME]
         self.put(
@@ -396,7 +396,7 @@ class RestoreEnvironment(ClusterEnvironment):
 
     # -- Internals -----------------------------------------------------------------------------
 
-    def _flag(self, pod: Object, flag: str) -> int:
+    def _flag(self, pod: Manifest, flag: str) -> int:
         for argument in pod["spec"]["containers"][0]["args"]:
             if argument.startswith(f"{flag}="):
                 return int(argument.partition("=")[2])
@@ -494,7 +494,7 @@ class RestoreEnvironment(ClusterEnvironment):
         )
 
 
-def _arguments(pod: Object) -> dict[str, str]:
+def _arguments(pod: Manifest) -> dict[str, str]:
     return dict(w.split("=", 1) for w in pod["spec"]["containers"][0]["args"] if "=" in w)
 
 
@@ -568,7 +568,7 @@ def voters(env: RestoreEnvironment) -> list[int]:
     return sorted(group.voters) if group else []
 
 
-def restore_status(env: RestoreEnvironment, name: str) -> Object:
+def restore_status(env: RestoreEnvironment, name: str) -> Manifest:
     """Return the status of a FaunaRestore."""
-    found: Object = env.objects[RESTORE, name]["status"]
+    found: Manifest = env.objects[RESTORE, name]["status"]
     return found

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from fauna_operator import pki
-from fauna_plugin.kubectl import Kubectl, Object, Refused
+from fauna_operator.model.objects import Manifest
+from fauna_plugin.kubectl import Kubectl, Refused
 from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 
 CLUSTER = {"metadata": {"name": "orders", "namespace": "shop"}, "spec": {}}
@@ -24,12 +25,12 @@ CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 class FakeKubectl(Kubectl):
     """A kubectl that returns one Secret and forwards to one port."""
 
-    def __init__(self, secret: Object, port: int) -> None:
+    def __init__(self, secret: Manifest, port: int) -> None:
         super().__init__("kubectl", "", "")
         self._secret, self._port = secret, port
         self.calls: list[tuple[str, ...]] = []
 
-    def get(self, kind: str, name: str) -> Object:
+    def get(self, kind: str, name: str) -> Manifest:
         self.calls.append((kind, name))
         return self._secret
 

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_plugin import waiting
-from fauna_plugin.kubectl import Kubectl, Object
+from fauna_plugin.kubectl import Kubectl
 from fauna_plugin.root_secret import root_secret, rotate_root_secret
 
 OLD, NEW = "old-4kP9zQ7m-root-secret", "new-7Hq2xLm9-root-secret"
@@ -24,11 +25,11 @@ class FakeKubectl(Kubectl):
 
     def __init__(self) -> None:
         self.source, self.stored, self.generation, self.loaded = OLD, OLD, 1, 1
-        self.patches: list[Object] = []
+        self.patches: list[Manifest] = []
         self.arguments: list[str] = []
         self.is_managed = False  # another tool reverts each change to the Secret
 
-    def get(self, kind: str, name: str) -> Object:
+    def get(self, kind: str, name: str) -> Manifest:
         if name == "mine":
             return {"data": {"k": encoded(self.source)}}
         if kind == "secret":
@@ -41,7 +42,7 @@ class FakeKubectl(Kubectl):
         return self.cluster(rootSecret={"loadedGeneration": self.loaded})
 
     @staticmethod
-    def cluster(**status: Any) -> Object:
+    def cluster(**status: Any) -> Manifest:
         spec = {"auth": {"rootSecret": {"name": "mine", "key": "k"}}}
         return {"metadata": {"name": "orders"}, "spec": spec, "status": status}
 

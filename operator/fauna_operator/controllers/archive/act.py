@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from typing import assert_never
 
 from fauna_operator import pki
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCertificate
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Delete, Desired, names
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
 
 

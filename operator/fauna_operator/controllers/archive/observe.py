@@ -6,12 +6,12 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.diagnosis import diagnose_deployment
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Record
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 

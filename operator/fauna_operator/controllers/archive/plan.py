@@ -18,11 +18,10 @@ from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.names import TEMPLATE_HASH
+from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.render.backups import archive_deployment, tls_secret
 from fauna_operator.render.customize import template_error
-
-Manifest = dict[str, Any]
 
 ROLE = "backup"  # members grant this certificate role read-only access
 BACKUP_HEALTHY, ARCHIVE_HEALTHY = "BackupHealthy", "ArchiveHealthy"
@@ -45,9 +44,9 @@ class Observation(msgspec.Struct, frozen=True):
     ca: Authorities | None = None  # None until the CA exists
     certificate: Certificate | None = None
     backups: tuple[BackupSummary, ...] = ()
-    archiver: Manifest | None = None  # the archiver's Deployment
+    archiver: Object | None = None  # the archiver's Deployment
     # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
-    foreign_archiver: Manifest | None = None
+    foreign_archiver: Object | None = None
     archiver_problem: Problem | None = None  # why the archiver is not running
     certificate_problem: Problem | None = None  # why the certificate cannot be stored
     members_stopped: bool = False  # the cluster's Hibernated condition is true
@@ -111,7 +110,7 @@ def _plan_archiver(observed: Observation) -> tuple[Action, ...]:
     return () if observed.archive_enabled else _delete(live, "log archiving is disabled")
 
 
-def _delete(live: Manifest | None, why: str) -> tuple[Action, ...]:
+def _delete(live: Object | None, why: str) -> tuple[Action, ...]:
     if live is None:
         return ()
     metadata = live["metadata"]
@@ -119,7 +118,7 @@ def _delete(live: Manifest | None, why: str) -> tuple[Action, ...]:
     return (Delete("Deployment", metadata["name"], *preconditions, why),)
 
 
-def _template_hash(manifest: Manifest | None) -> str:
+def _template_hash(manifest: Object | None) -> str:
     annotations = (manifest or {}).get("metadata", {}).get("annotations") or {}
     return str(annotations.get(TEMPLATE_HASH, ""))
 
@@ -182,7 +181,7 @@ def _backup_health(backups: Iterable[BackupSummary]) -> ConditionState:
     return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"
 
 
-def _archive_health(live: Manifest | None, problem: Problem | None) -> ConditionState:
+def _archive_health(live: Object | None, problem: Problem | None) -> ConditionState:
     """Return the ArchiveHealthy condition. The archiver is ready while it lags by at most 60 s."""
     if problem is not None:
         return "False", problem.reason, str(problem)

@@ -12,10 +12,11 @@ from fauna_operator.controllers.archive.observe import observe
 from fauna_operator.controllers.archive.plan import IssueBackupCertificate, plan, updated_status
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired
+from fauna_operator.model.objects import Key
 from fauna_operator.model.problems import Problem
 from fauna_operator.render.backups import tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from typing import assert_never
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.backup.model import (
     Action,
     AddFinalizer,
@@ -30,6 +30,7 @@ from fauna_operator.model.backups import (
     SavedRecord,
     with_pod_settings,
 )
+from fauna_operator.model.objects import Object
 from fauna_operator.runtime.events import event_manifest
 
 

@@ -12,8 +12,6 @@ from fauna_operator.model.backups import (
 )
 from fauna_operator.model.problems import Problem
 
-Manifest = dict[str, Any]
-
 
 class JobState(msgspec.Struct, frozen=True):
     """The state of one of the backup's Jobs, including the output of its pods."""

@@ -5,13 +5,13 @@ earlier FaunaBackup of this name, is ignored. If it has lost its owner, it is re
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
 
 from fauna_operator.clients.diagnosis import diagnose_job
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import JobState, Observation
 from fauna_operator.controllers.job.outcome import (
@@ -25,6 +25,7 @@ from fauna_operator.model import names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
+from fauna_operator.model.objects import Object
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import (
     belongs_to_cluster,
@@ -75,7 +76,7 @@ def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[JobState, ...]
 
 
 async def _diagnosed(
-    kube: Kubernetes, job: Object | None, pods: list[Object], owner: str
+    kube: Kubernetes, job: Object | None, pods: Sequence[Object], owner: str
 ) -> JobState | None:
     """Return the result of `parse_job`, with the reason that an unfinished Job is not running."""
     state = parse_job(job, pods, owner)
@@ -87,7 +88,7 @@ async def _diagnosed(
     return msgspec.structs.replace(state, problem=problem, blocked_hash=blocked)
 
 
-def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:
+def parse_job(job: Object | None, pods: Sequence[Object], owner: str) -> JobState | None:
     """Return the state of a Job and its pods, or None unless the UID `owner` owns the Job."""
     if job is None or not is_owned_by(job, owner):
         return None
@@ -167,7 +168,7 @@ async def _read_delete_job(kube: Kubernetes, backup: Backup) -> Object | None:
     return await kube.get("Job", backup.namespace, backup.delete_job_name)
 
 
-def _count_active_pods(pods: list[Object]) -> int:
+def _count_active_pods(pods: Sequence[Object]) -> int:
     """Count the pods that may still be writing backup data."""
     return sum(
         is_managed(pod, names.COMPONENT, "backup")

@@ -9,13 +9,14 @@ import logging
 import time
 from collections.abc import Callable
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.backup.act import Actor
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.conditions import has_foreign_status
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.model.objects import Key, Object
+from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 

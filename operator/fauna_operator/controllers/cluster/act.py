@@ -19,7 +19,7 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
     Action,
@@ -47,7 +47,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.dates import iso
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render import is_up_to_date
 
@@ -132,7 +132,7 @@ class Actor:
         status = {**(self.resource.get("status") or {}), **fields}
         self.resource = await self.kube.replace_status({**self.resource, "status": status})
 
-    async def _create(self, manifest: Object) -> None:
+    async def _create(self, manifest: Manifest) -> None:
         """Create an object. A pod is created only if the FaunaCluster is unchanged.
 
         A restore records itself in the status before it stops the members. A delayed reconcile that
@@ -140,10 +140,10 @@ class Actor:
         case.
         """
         if manifest["kind"] == "Pod":
-            self.resource = await self.kube.replace_status(self.resource)
+            self.resource = await self.kube.replace_status(dict(self.resource))
         await self.kube.create(manifest)
 
-    async def _apply(self, manifest: Object) -> None:
+    async def _apply(self, manifest: Manifest) -> None:
         """Apply an object. Raises `Refused` if it is stored with other values than the spec's.
 
         Otherwise the same write would be planned forever, and no later rule would run.
@@ -281,7 +281,7 @@ class Actor:
             raise Stale(f"cannot {action}: Secret {name} has changed or no longer exists")
         return secret_data(secret)
 
-    def _secret(self, name: str, data: Mapping[str, bytes]) -> Object:
+    def _secret(self, name: str, data: Mapping[str, bytes]) -> Manifest:
         return {
             "apiVersion": "v1",
             "kind": "Secret",
@@ -315,12 +315,12 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
                 "index": expected.index,
                 **({"salt": expected.salt} if expected.salt else {}),
             }
-            member: Object = {"id": action.member_id}
+            member: Manifest = {"id": action.member_id}
             if action.host:
                 member["name"] = action.host
             if action.nonce:
                 member["nonce"] = action.nonce
-            body: Object = {"op": action.op, "member": member, "if": condition}
+            body: Manifest = {"op": action.op, "member": member, "if": condition}
             if action.outgoing:
                 body["outgoing"] = action.outgoing
             return "/cluster/membership", body
@@ -328,7 +328,7 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
             assert_never(action)
 
 
-def _metadata_patch(desired: Desired, action: Annotate) -> Object:
+def _metadata_patch(desired: Desired, action: Annotate) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": action.kind,

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.status.events import (
     CA_REASONS,
     event_for_action,
@@ -20,6 +20,7 @@ from fauna_operator.controllers.cluster.status.events import (
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import Action, Desired, RotateCa, UpdateRestoreStatus, names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.events import event_manifest
 
 EVENTS_PER_REASON_MAX = 10
@@ -74,7 +75,7 @@ class EventRecorder:
             await self._kube.create(_cluster_event(desired, event, time.time()))
 
 
-def _cluster_event(desired: Desired, event: Event, now: float) -> Object:
+def _cluster_event(desired: Desired, event: Event, now: float) -> Manifest:
     return event_manifest(
         {"kind": names.KIND, "name": desired.name, "uid": desired.uid},
         desired.namespace,

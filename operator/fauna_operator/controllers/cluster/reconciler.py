@@ -22,7 +22,7 @@ from dataclasses import dataclass
 import msgspec
 
 from fauna_operator.clients.admin_api import AdminApi
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.act import Actor, write_status
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
@@ -34,10 +34,11 @@ from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_me
 from fauna_operator.controllers.cluster.status.status import UNOBSERVED, status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan, names
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 

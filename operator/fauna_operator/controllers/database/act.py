@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, assert_never
 
 from fauna_operator.clients.database_api import Connection, DatabaseClient
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     FINALIZER,
@@ -36,6 +36,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
+from fauna_operator.model.objects import Manifest, Object
 
 CREATE_DATABASE = "Database.create(Object.assign({ name: name }, settings)).name"
 UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"
@@ -135,13 +136,13 @@ class Actor:
             entry: b64encode(value.encode()).decode()
             for entry, value in {**self.address, **entries}.items()
         }
-        metadata: Object = {
+        metadata: Manifest = {
             "name": name,
             "namespace": self.database.namespace,
             "labels": {names.DATABASE: self.database.name, names.MANAGED_BY: names.OPERATOR},
             "annotations": dict(annotations),
         }
-        manifest: Object = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
+        manifest: Manifest = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
         if existing is None:
             await self.kube.create({**manifest, "data": data})
         else:

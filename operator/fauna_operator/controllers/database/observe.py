@@ -6,7 +6,7 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
@@ -27,7 +27,7 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.conditions import is_ready
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
 

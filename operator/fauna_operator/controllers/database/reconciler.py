@@ -5,7 +5,7 @@ import time
 from contextlib import suppress
 
 from fauna_operator.clients.database_api import DatabaseClient
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.act import Actor
 from fauna_operator.controllers.database.model import KIND, Database, Observation, Plan
 from fauna_operator.controllers.database.observe import Observer
@@ -15,8 +15,9 @@ from fauna_operator.errors import OperatorError, Refused, Unreachable
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.runtime.events import event_manifest
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 

@@ -12,16 +12,14 @@ such a pod:
 Kubernetes stops native sidecars (init containers with `restartPolicy: Always`) by itself.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Literal
+from collections.abc import Iterable
+from typing import Literal
 
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, container_status, termination
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import Problem, pod_problem
-
-Object = Mapping[str, Any]
-Manifest = dict[str, Any]
 
 
 def job_pods(job: Object, pods: Iterable[Object]) -> list[Object]:

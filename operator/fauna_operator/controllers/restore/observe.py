@@ -1,11 +1,12 @@
 """API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.observe.observe import read_job
 from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
 from fauna_operator.model import Desired, RestoreRequest
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition, has_quorum
+from fauna_operator.model.objects import Object
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     PENDING,

@@ -25,6 +25,7 @@ from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import Bootstrap, BootstrapRestore
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.restores import (
     ACCEPTED,
     CLUSTER_OWNED_PHASES,
@@ -40,7 +41,6 @@ from fauna_operator.model.restores import (
     VALIDATING,
     DataLoss,
     ExternalBackup,
-    Manifest,
     RestoreRequest,
     RestoreStatus,
     updated_restore_status,

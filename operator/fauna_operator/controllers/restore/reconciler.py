@@ -12,12 +12,13 @@ from fauna_operator.controllers.restore.act import Actor
 from fauna_operator.controllers.restore.observe import observe
 from fauna_operator.controllers.restore.plan import Step, plan
 from fauna_operator.model import RestoreRequest
+from fauna_operator.model.objects import Key
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     TERMINAL_PHASES,
     updated_restore_status,
 )
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.runtime.reconciler import Reconciler
 
 WAITING_S = 1.0  # poll interval while the restore is in progress
 FINISHED_S = 600.0

@@ -5,10 +5,11 @@ from typing import assert_never
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.schedule.plan import Action, Observation, Schedule, SkipRuns, status
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.dates import iso
+from fauna_operator.model.objects import Object
 
 
 @dataclass

@@ -1,6 +1,6 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
-from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes, Object
+from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes
 from fauna_operator.clients.lookups import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
@@ -8,6 +8,7 @@ from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import Object
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
 

@@ -4,13 +4,14 @@ import logging
 import time
 from collections.abc import Callable
 
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.schedule.act import Actor
 from fauna_operator.controllers.schedule.observe import observe
 from fauna_operator.controllers.schedule.plan import SCHEDULE_KIND, Schedule, plan
 from fauna_operator.model import Blocked
 from fauna_operator.model.dates import epoch
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.model.objects import Key, Object
+from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
 

@@ -10,8 +10,9 @@ import pytest
 from aiohttp import web
 from kubernetes.aio.client import ApiClient, Configuration
 
-from fauna_operator.clients.kube import CALLS_MAX, Kube, Object
+from fauna_operator.clients.kube import CALLS_MAX, Kube
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
+from fauna_operator.model.objects import Object
 
 HOUR_S = 3_600.0
 LEASE = {"kind": "Lease", "metadata": {"name": "one"}}

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.observe import parse_job
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
@@ -18,6 +17,7 @@ from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Object
 from fauna_operator.runtime.reconciler import Reconciler
 from support.k8s import fake_cluster, fake_jobs, fake_restore
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment

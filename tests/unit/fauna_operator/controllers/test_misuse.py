@@ -10,7 +10,6 @@ import msgspec
 import pytest
 
 from fauna_operator import pki
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
@@ -20,6 +19,7 @@ from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Object
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render.restrictions import RESTRICTIONS
 from fauna_operator.render.stores import store_access

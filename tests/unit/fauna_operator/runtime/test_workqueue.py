@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked
-from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.model.objects import Key
+from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.workqueue import ReconcileLoop, WorkQueue
 
 HANG_S = 20.0

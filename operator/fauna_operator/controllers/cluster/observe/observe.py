@@ -17,7 +17,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_job, diagnose_pod
-from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.outcome import blocked_hash, job_pods
@@ -34,7 +34,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.certificates import TRUSTING
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import (

@@ -38,7 +38,7 @@ from fauna_operator.model.containers import (
     waiting_state,
 )
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.objects import secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import (
     RootSecret,
     RootSecretState,
@@ -46,8 +46,6 @@ from fauna_operator.model.root_secrets import (
 )
 from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import is_part_of, member_id
-
-Object = Mapping[str, Any]
 
 HOSTNAME_LABEL = "kubernetes.io/hostname"
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"

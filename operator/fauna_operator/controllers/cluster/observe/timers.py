@@ -19,7 +19,7 @@ from fauna_operator.model.observed import CONTACT_MS_MAX
 REJECTION_TTL_S = 60.0  # an object that the API server rejected is retried after this long
 GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
 
-Key = TypeVar("Key")
+Subject = TypeVar("Subject")
 
 
 class Timers:
@@ -137,7 +137,9 @@ class Timers:
             and (member.last_contact_ms is None or member.last_contact_ms > CONTACT_MS_MAX)
         }
 
-    def _durations(self, timer: str, active: Collection[Key], now_s: float) -> dict[Key, float]:
+    def _durations(
+        self, timer: str, active: Collection[Subject], now_s: float
+    ) -> dict[Subject, float]:
         """Return how long each key has been continuously in `active`, and reset all other keys."""
         previous = self._started_at.get(timer, {})
         self._started_at[timer] = {key: previous.get(key, now_s) for key in active}

@@ -33,7 +33,7 @@ from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
 from fauna_operator.model.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
-from fauna_operator.model.observed import Manifest
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import SIDECAR_NOT_READY
 from fauna_operator.render import (
     ca_config_map,

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.objects import Object
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,

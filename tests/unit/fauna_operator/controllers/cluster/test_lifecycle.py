@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import names
+from fauna_operator.model.objects import Object
 from support.k8s import fake_restore
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (

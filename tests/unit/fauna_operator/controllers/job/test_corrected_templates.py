@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.model import names
 from fauna_operator.model.containers import container_spec
+from fauna_operator.model.objects import Object
 from support.k8s import fake_jobs, fake_restore
 from support.k8s.fake_cluster import NAME, conditions
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.model import Desired, names
+from fauna_operator.model.objects import Object
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (

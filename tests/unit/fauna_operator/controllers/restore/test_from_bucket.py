@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.plan.restore.total_loss import ATTEMPTS_MAX
 from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
 from fauna_operator.model import names
+from fauna_operator.model.objects import Object
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.metrics import Metrics
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
+from fauna_operator.model.objects import Object
 from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource

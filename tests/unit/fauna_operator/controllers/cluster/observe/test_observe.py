@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.observe.observe import observe
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
@@ -24,6 +23,7 @@ from fauna_operator.model import (
     TransferLeadership,
     names,
 )
+from fauna_operator.model.objects import Object
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
 
