@@ -31,6 +31,7 @@ from fauna_operator.model.actions import (
 from fauna_operator.model.certificates import Authorities, Certificate
 from fauna_operator.model.desired import Desired, Spec
 from fauna_operator.model.identity import ClusterIdentity, RestoreOrigin
+from fauna_operator.model.jobs import Job
 from fauna_operator.model.observed import (
     Configuration,
     ConfigurationId,
@@ -45,7 +46,7 @@ from fauna_operator.model.observed import (
     TemplateHistory,
     Watermark,
 )
-from fauna_operator.model.restores import Job, RestoreRequest
+from fauna_operator.model.restores import RestoreRequest
 
 __all__ = [
     "Action",

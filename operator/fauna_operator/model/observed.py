@@ -20,9 +20,10 @@ from fauna_operator.model.certificates import (
 )
 from fauna_operator.model.desired import Spec
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.jobs import Job
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
-from fauna_operator.model.restores import Job, RestoreRequest
+from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable

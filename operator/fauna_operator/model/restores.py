@@ -15,7 +15,7 @@ import msgspec
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Manifest, Object
-from fauna_operator.model.problems import PERSISTENT_REASONS, Problem
+from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.stores import BackupStore
 
 # The phases, in the order in which they can occur.
@@ -195,31 +195,6 @@ class RestoreRequest(msgspec.Struct, frozen=True):
             return self.spec.target.in_place.cluster_name
         assert self.spec.target.new_cluster is not None, "the CRD requires exactly one"
         return self.spec.target.new_cluster.name
-
-
-class Job(msgspec.Struct, frozen=True):
-    """The state and result of a restore Job."""
-
-    name: str
-    uid: str
-    resource_version: str
-    pvc_uid: str = ""  # UID of the PVC that it restores to; "" if it is not a restore Job
-    state: str = "Running"  # "Running", "Complete" or "Failed"
-    message: str = ""
-    result: Mapping[str, Any] = {}  # the JSON result of a completed Job
-    problem: Problem | None = None  # why an unfinished Job is not running
-    blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
-
-    @property
-    def cause(self) -> str:
-        """The reason of `problem`, or "" if there is none."""
-        return self.problem.reason if self.problem is not None else ""
-
-    def progress(self, activity: str) -> str:
-        """Describe an unfinished Job, which does `activity` unless it has a problem."""
-        if self.problem is not None:
-            return f"Job {self.name} is not running: {self.problem}"
-        return f"Job {self.name} is {activity}"
 
 
 def updated_restore_status(

@@ -11,8 +11,9 @@ import pytest
 
 from fauna_operator import pki
 from fauna_operator.controllers.backup.model import Observation, PersistRecord
-from fauna_operator.controllers.backup.observe import parse_job
+from fauna_operator.controllers.backup.observe import describe_backup_failure
 from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.stores import BackupStore, VolumeStore
 from fauna_operator.render.backups import backup_job, delete_job
@@ -98,7 +99,9 @@ def observe_job(job: dict[str, Any], completed: subprocess.CompletedProcess[str]
     }
     kind = "Failed" if completed.returncode else "Complete"
     status = {"conditions": [{"type": kind, "status": "True"}]}
-    return parse_job({**job, "metadata": metadata, "status": status}, [pod], UID)
+    return parse_job(
+        {**job, "metadata": metadata, "status": status}, [pod], describe_backup_failure
+    )
 
 
 def test_backup_job_creates_backup_and_delete_job_removes_it(

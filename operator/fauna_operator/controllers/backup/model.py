@@ -1,42 +1,23 @@
 """The observations and actions of the backup controller. `model/backups.py` has the resource."""
 
-from collections.abc import Mapping
-from typing import Any, Literal
-
 import msgspec
 
+from fauna_operator.model import Job
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.backups import (
     Record,
     SourceCluster,
 )
-from fauna_operator.model.problems import Problem
-
-
-class JobState(msgspec.Struct, frozen=True):
-    """The state of one of the backup's Jobs, including the output of its pods."""
-
-    name: str
-    uid: str
-    resource_version: str
-    state: Literal["Running", "Complete", "Failed"] = "Running"
-    reason: str = ""  # the reason of the Job's Failed condition
-    message: str = ""
-    failed: int = 0  # the number of failed pods
-    deleting: bool = False
-    problem: Problem | None = None  # why an unfinished Job is not running
-    blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
-    result: Mapping[str, Any] | None = None  # the command's JSON result, or None if unavailable
 
 
 class Observation(msgspec.Struct, frozen=True):
     """The objects related to a backup, as read by one reconcile."""
 
     cluster: SourceCluster | None = None  # None if it is missing or being deleted
-    job: JobState | None = None  # the Job that takes the backup
-    delete_job: JobState | None = None  # the Job that deletes the data
+    job: Job | None = None  # the Job that takes the backup
+    delete_job: Job | None = None  # the Job that deletes the data
     # Jobs of an earlier FaunaBackup of this name that the garbage collector will never delete.
-    orphaned_jobs: tuple[JobState, ...] = ()
+    orphaned_jobs: tuple[Job, ...] = ()
     active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted
     running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
     restores: tuple[str, ...] = ()  # unfinished FaunaRestores that read this backup

@@ -10,18 +10,14 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.clients.diagnosis import diagnose_job
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.clients.lookups import active_restores, is_terminating
-from fauna_operator.controllers.backup.model import JobState, Observation
+from fauna_operator.controllers.backup.model import Observation
+from fauna_operator.controllers.job.observe import observe_job
 from fauna_operator.controllers.job.outcome import (
-    blocked_hash,
     external_failure,
-    job_pods,
-    job_state,
-    success_message,
 )
-from fauna_operator.model import names
+from fauna_operator.model import Job, names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
@@ -53,8 +49,8 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
         raise errors.exceptions[0] from None
     return Observation(
         cluster=source,
-        job=await _diagnosed(kube, backup_job.result(), pods.result(), backup.uid),
-        delete_job=await _diagnosed(kube, deletion.result(), pods.result(), backup.uid),
+        job=await _own_job(kube, backup, backup_job.result(), pods.result()),
+        delete_job=await _own_job(kube, backup, deletion.result(), pods.result()),
         orphaned_jobs=_orphaned_jobs(backup, backup_job.result(), deletion.result()),
         active_pods=_count_active_pods(pods.result()),
         running_backups=running_backups.result(),
@@ -64,52 +60,34 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
     )
 
 
-def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[JobState, ...]:
+def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[Job, ...]:
     managed = (
         job["metadata"] for job in jobs if job and is_managed(job, names.BACKUP, backup.name)
     )
     return tuple(
-        JobState(metadata["name"], metadata["uid"], metadata["resourceVersion"])
+        Job(metadata["name"], metadata["uid"], metadata["resourceVersion"])
         for metadata in managed
         if not metadata.get("ownerReferences") and "deletionTimestamp" not in metadata
     )
 
 
-async def _diagnosed(
-    kube: Kubernetes, job: Object | None, pods: Sequence[Object], owner: str
-) -> JobState | None:
-    """Return the result of `parse_job`, with the reason that an unfinished Job is not running."""
-    state = parse_job(job, pods, owner)
-    if job is None or state is None or state.state != "Running":
-        return state
-    own_pods = job_pods(job, pods)
-    problem = await diagnose_job(kube, job, own_pods)
-    blocked = blocked_hash(job, own_pods, problem)
-    return msgspec.structs.replace(state, problem=problem, blocked_hash=blocked)
-
-
-def parse_job(job: Object | None, pods: Sequence[Object], owner: str) -> JobState | None:
-    """Return the state of a Job and its pods, or None unless the UID `owner` owns the Job."""
-    if job is None or not is_owned_by(job, owner):
+async def _own_job(
+    kube: Kubernetes, backup: Backup, job: Object | None, pods: Sequence[Object]
+) -> Job | None:
+    """Return the state of a Job, or None unless this very FaunaBackup owns it."""
+    if job is None or not is_owned_by(job, backup.uid):
         return None
-    metadata, status = job["metadata"], job.get("status", {})
-    own_pods, failed = job_pods(job, pods), find_condition(status, "Failed", "True")
-    failures = [termination(pod) for pod in own_pods if termination(pod).get("exitCode")]
+    return await observe_job(kube, job, pods, describe_backup_failure)
+
+
+def describe_backup_failure(job: Object, pods: Sequence[Object]) -> str:
+    """Return the error of the last pod that failed, or else the reason of the Job's condition."""
+    reason = str(find_condition(job.get("status", {}), "Failed", "True").get("reason", ""))
+    failures = [termination(pod) for pod in pods if termination(pod).get("exitCode")]
     last_failure = _parse_termination_message(failures[-1]) if failures else {}
-    result = _parse_termination_message({"message": success_message(job, pods) or ""})
     why = ": ".join(str(last_failure[key]) for key in ("reason", "detail") if last_failure.get(key))
-    why, reason = external_failure(job, pods) or why, str(failed.get("reason", ""))
-    return JobState(
-        name=metadata["name"],
-        uid=metadata["uid"],
-        resource_version=metadata["resourceVersion"],
-        state=job_state(job, pods),
-        reason=reason,
-        message=f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason,
-        failed=int(status.get("failed", 0)),
-        deleting="deletionTimestamp" in metadata,
-        result=result if "backup_id" in result else None,
-    )
+    why = external_failure(job, pods) or why
+    return f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason
 
 
 async def _missing_dependency(

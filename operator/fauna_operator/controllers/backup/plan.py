@@ -6,9 +6,8 @@ Completed only if the command reports that it verified the data at the requested
 reported on the FaunaBackup and does not affect the cluster.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 import msgspec
 
@@ -16,11 +15,11 @@ from fauna_operator.controllers.backup.model import (
     Action,
     AddFinalizer,
     BackupPlan,
-    JobState,
     Observation,
     PersistRecord,
     RemoveFinalizer,
 )
+from fauna_operator.model import Job
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.backups import TERMINAL_PHASES, VERIFY_LEVELS, Backup, with_pod_settings
 from fauna_operator.model.dates import epoch, iso
@@ -278,14 +277,14 @@ def record_outcome(view: View) -> RuleResult:
         return _wait_for_job(job, "Running", "taking the backup")
     if job.state == "Failed":
         return (_failed(view, job.message or job.reason),)
-    if job.result is None:
+    if "backup_id" not in job.result:
         return (_delete(job, "its result is no longer available; running it again"),)
-    return (_check_result(view, job, job.result),)
+    return (_check_result(view, job),)
 
 
-def _check_result(view: View, job: JobState, result: Mapping[str, Any]) -> PersistRecord:
+def _check_result(view: View, job: Job) -> PersistRecord:
     """Complete the backup if the result is for this backup and was verified as requested."""
-    record, requested = view.backup.record, view.backup.spec.verify
+    record, requested, result = view.backup.record, view.backup.spec.verify, job.result
     reported = (result.get("backup_id"), result.get("cluster_id"))
     if reported != (record.backup_id, record.cluster_id):
         why = f"Job {job.name} reported a different backup: {reported[0]} of cluster {reported[1]}"
@@ -373,7 +372,7 @@ def _wait(reason: str, message: str) -> Blocked:
     return Blocked(reason, message, final=True)
 
 
-def _wait_for_job(job: JobState, reason: str, activity: str) -> Blocked:
+def _wait_for_job(job: Job, reason: str, activity: str) -> Blocked:
     if job.problem is not None:
         return _wait(job.problem.reason, str(job.problem))
     return _wait(reason, f"Job {job.name} is {activity}")
@@ -389,7 +388,7 @@ def _failed(view: View, why: str) -> PersistRecord:
     return PersistRecord(finished, f"fail ({error})")
 
 
-def _delete(job: JobState, why: str) -> Delete:
+def _delete(job: Job, why: str) -> Delete:
     return Delete("Job", job.name, job.uid, job.resource_version, why)
 
 

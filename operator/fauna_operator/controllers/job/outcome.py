@@ -13,11 +13,11 @@ Kubernetes stops native sidecars (init containers with `restartPolicy: Always`) 
 """
 
 from collections.abc import Iterable
-from typing import Literal
 
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, container_status, termination
+from fauna_operator.model.jobs import JobState
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import Problem, pod_problem
 
@@ -42,7 +42,7 @@ def success_message(job: Object, pods: Iterable[Object]) -> str | None:
     return recorded
 
 
-def job_state(job: Object, pods: Iterable[Object]) -> Literal["Running", "Complete", "Failed"]:
+def job_state(job: Object, pods: Iterable[Object]) -> JobState:
     """Return the state of a Job. The exit code of a sidecar has no influence."""
     status = job.get("status", {})
     if success_message(job, pods) is not None or find_condition(status, "Complete", "True"):

@@ -1,7 +1,7 @@
 """API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
 
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.cluster.observe.observe import read_job
+from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
 from fauna_operator.model import Desired, RestoreRequest
 from fauna_operator.model.backups import Backup

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
-from fauna_operator.controllers.backup.observe import parse_job
+from fauna_operator.controllers.backup.observe import describe_backup_failure
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
-from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused
@@ -223,7 +223,7 @@ def test_failed_job_keeps_the_cause_from_its_last_pod(status: Object, expected: 
         "status": {"phase": "Failed", **status},
     }
 
-    backup = parse_job(job, [pod], "b")
+    backup = parse_job(job, [pod], describe_backup_failure)
 
     assert backup is not None
-    assert (expected, expected) == (backup.message, parse.job(job, [pod]).message)
+    assert (expected, expected) == (backup.message, parse_job(job, [pod]).message)

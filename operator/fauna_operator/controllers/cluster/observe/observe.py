@@ -16,11 +16,11 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
-from fauna_operator.clients.diagnosis import diagnose_job, diagnose_pod
+from fauna_operator.clients.diagnosis import diagnose_pod
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
-from fauna_operator.controllers.job.outcome import blocked_hash, job_pods
+from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Desired,
@@ -38,7 +38,6 @@ from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import (
-    belongs_to_cluster,
     if_own,
     is_owned_by,
     is_part_of,
@@ -109,26 +108,6 @@ async def requery_members(
         watermarks=parse.watermarks(cached.status, responses, now),
     )
     return observed.without_stale_incarnations()
-
-
-async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) -> Job | None:
-    """Return a Job, with its result or error if it has finished, or None if it does not exist.
-
-    Of a Job that does not belong to `cluster`, only the name and the version are returned.
-    """
-    item = await kube.get("Job", namespace, name)
-    if item is None:
-        return None
-    if not belongs_to_cluster(item, cluster):
-        return Job(name, item["metadata"]["uid"], item["metadata"]["resourceVersion"])
-    pods = await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}")
-    job = parse.job(item, pods)
-    if job.state != "Running":
-        return job
-    own_pods = job_pods(item, pods)
-    problem = await diagnose_job(kube, item, own_pods)
-    blocked = blocked_hash(item, own_pods, problem)
-    return msgspec.structs.replace(job, problem=problem, blocked_hash=blocked)
 
 
 async def _read_restore_requests(

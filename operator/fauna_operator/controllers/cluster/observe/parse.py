@@ -11,17 +11,10 @@ from typing import Any
 import msgspec
 
 from fauna_operator import pki
-from fauna_operator.controllers.job.outcome import (
-    external_failure,
-    job_pods,
-    job_state,
-    success_message,
-)
 from fauna_operator.model import (
     Certificate,
     ClusterIdentity,
     Desired,
-    Job,
     MemberResponse,
     Node,
     Pod,
@@ -34,7 +27,6 @@ from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import (
     container_spec,
     container_status,
-    termination,
     waiting_state,
 )
 from fauna_operator.model.dates import epoch
@@ -192,33 +184,6 @@ def node(item: Object, zone_key: str) -> Node:
         out_of_service=any(taint.get("key") == OUT_OF_SERVICE_TAINT for taint in taints),
         cordoned=bool(item.get("spec", {}).get("unschedulable")),
     )
-
-
-def job(item: Object, pods: Sequence[Object]) -> Job:
-    """Parse a Job, taking its result or error from the termination messages of its `pods`."""
-    metadata, state = item["metadata"], job_state(item, pods)
-    message = find_condition(item.get("status", {}), state, "True").get("message", "")
-    exits = [ended for each in job_pods(item, pods) if (ended := termination(each))]
-    if state == "Failed" and exits and (output := _job_output(exits[-1].get("message", ""))):
-        message = f"{output.get('reason', '')}: {output.get('detail', '')}"
-    return Job(
-        name=metadata["name"],
-        uid=metadata["uid"],
-        resource_version=metadata["resourceVersion"],
-        pvc_uid=annotation(item, names.PVC_UID),
-        state=state,
-        message=(external_failure(item, pods) if state == "Failed" else "") or message,
-        result=_job_output(success_message(item, pods) or ""),
-    )
-
-
-def _job_output(message: str) -> dict[str, Any]:
-    """Return the final JSON line of a termination message, or {} if the message is empty."""
-    line = message.strip().rpartition("\n")[2]
-    try:
-        return msgspec.json.decode(line, type=dict[str, Any])
-    except msgspec.DecodeError:
-        return {"detail": line[:500]} if line else {}
 
 
 def watermarks(

@@ -17,8 +17,9 @@ import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.backup.model import JobState, Observation
+from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.model import Job
 from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.dates import iso
 from fauna_operator.model.stores import BackupStore, S3Store
@@ -87,12 +88,10 @@ def build_observation(case: dict[str, Any]) -> Observation:
     )
 
 
-def build_job(name: str, given: dict[str, Any] | None) -> JobState | None:
+def build_job(name: str, given: dict[str, Any] | None) -> Job | None:
     if given is None:
         return None
     overrides = dict(given)
     if "result" in given:
         overrides["result"] = {**result("one-c4abb398", "checksum"), **given["result"]}
-    return msgspec.convert(
-        {"name": name, "uid": "j1", "resource_version": "1", **overrides}, JobState
-    )
+    return msgspec.convert({"name": name, "uid": "j1", "resource_version": "1", **overrides}, Job)

@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.controllers.backup.observe import parse_job
+from fauna_operator.controllers.backup.observe import describe_backup_failure
 from fauna_operator.controllers.cluster.observe import parse
+from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.controllers.job.outcome import cleanup
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.model import names
@@ -67,10 +68,9 @@ def pod(own: Object, sidecar: Object, *, native: bool = False, phase: str = "Run
 
 def outcomes(job: Object, pods: list[Object]) -> set[tuple[str, int | None]]:
     """Return the state and the result's index, as the backup and restore controllers see them."""
-    backup, restore = parse_job(job, pods, "owner"), parse.job(job, pods)
-    assert backup is not None
+    backup, restore = parse_job(job, pods, describe_backup_failure), parse_job(job, pods)
     return {
-        (backup.state, (backup.result or {}).get("index")),
+        (backup.state, backup.result.get("index")),
         (restore.state, restore.result.get("index")),
     }
 

@@ -1,0 +1,91 @@
+"""The observation of a Job, for every controller that runs one."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import msgspec
+
+from fauna_operator.clients.diagnosis import diagnose_job
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.controllers.job.outcome import (
+    blocked_hash,
+    external_failure,
+    job_pods,
+    job_state,
+    success_message,
+)
+from fauna_operator.model import Job, names
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import termination
+from fauna_operator.model.objects import Object
+from fauna_operator.render.ownership import belongs_to_cluster
+
+# Returns the message of a failed Job, given the Job and its own pods, oldest first.
+DescribeFailure = Callable[[Object, Sequence[Object]], str]
+
+
+def describe_failure(job: Object, pods: Sequence[Object]) -> str:
+    """Return the error of the last pod that exited, or else that of the Job's condition."""
+    message = str(find_condition(job.get("status", {}), "Failed", "True").get("message", ""))
+    exits = [ended for pod in pods if (ended := termination(pod))]
+    if exits and (output := _output(exits[-1].get("message", ""))):
+        message = f"{output.get('reason', '')}: {output.get('detail', '')}"
+    return external_failure(job, pods) or message
+
+
+async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) -> Job | None:
+    """Read a Job and its pods. Returns None if the Job does not exist.
+
+    Of a Job that does not belong to `cluster`, only the name and the version are returned.
+    """
+    job = await kube.get("Job", namespace, name)
+    if job is None:
+        return None
+    if not belongs_to_cluster(job, cluster):
+        return Job(name, job["metadata"]["uid"], job["metadata"]["resourceVersion"])
+    pods = await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}")
+    return await observe_job(kube, job, pods)
+
+
+async def observe_job(
+    kube: Kubernetes,
+    job: Object,
+    pods: Sequence[Object],
+    describe: DescribeFailure = describe_failure,
+) -> Job:
+    """Return the result of `parse_job`, with the reason that an unfinished Job is not running."""
+    parsed = parse_job(job, pods, describe)
+    if parsed.state != "Running":
+        return parsed
+    own_pods = job_pods(job, pods)
+    problem = await diagnose_job(kube, job, own_pods)
+    blocked = blocked_hash(job, own_pods, problem)
+    return msgspec.structs.replace(parsed, problem=problem, blocked_hash=blocked)
+
+
+def parse_job(
+    job: Object, pods: Sequence[Object], describe: DescribeFailure = describe_failure
+) -> Job:
+    """Parse a Job, taking its result or error from those of `pods` that it owns."""
+    metadata, status, state = job["metadata"], job.get("status", {}), job_state(job, pods)
+    return Job(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        pvc_uid=metadata.get("annotations", {}).get(names.PVC_UID, ""),
+        state=state,
+        reason=find_condition(status, "Failed", "True").get("reason", ""),
+        message=describe(job, job_pods(job, pods)) if state == "Failed" else "",
+        failed=int(status.get("failed", 0)),
+        deleting="deletionTimestamp" in metadata,
+        result=_output(success_message(job, pods) or ""),
+    )
+
+
+def _output(message: str) -> dict[str, Any]:
+    """Return the final JSON line of a termination message, or {} if the message is empty."""
+    line = message.strip().rpartition("\n")[2]
+    try:
+        return msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.DecodeError:
+        return {"detail": line[:500]} if line else {}
