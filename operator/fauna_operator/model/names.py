@@ -75,6 +75,11 @@ def owner(desired: Desired, *, controller: bool = False) -> dict[str, Any]:
     return {**reference, "controller": True} if controller else reference
 
 
+def controller_owner(kind: str, name: str, uid: str) -> dict[str, Any]:
+    """Return the owner reference that ties a Job to a FaunaBackup or a FaunaRestore."""
+    return {"apiVersion": API_VERSION, "kind": kind, "name": name, "uid": uid, "controller": True}
+
+
 def digest(manifest: object) -> str:
     """Return a 12-digit hex hash of a manifest, as a value for `TEMPLATE_HASH`."""
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]

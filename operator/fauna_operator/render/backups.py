@@ -1,24 +1,29 @@
 """Manifests for the backup Job, the Job that deletes backup data, and the log archiver.
 
-The pods are unprivileged, have no Kubernetes API token, and receive Secrets as files. Their labels
-match no member selector and no Service. A Job is owned by its FaunaBackup and is deleted with it.
-Exit code 64 means invalid arguments, so it fails the Job without a retry.
+The pods receive Secrets as files, and their labels match no member selector and no Service. A Job
+is owned by its FaunaBackup and is deleted with it. Exit code 64 means invalid arguments, so it
+fails the Job without a retry.
 """
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection, Mapping
+from typing import Any
 
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
-from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
 from fauna_operator.render.pods import TLS_DIR, job_resources
-from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
+from fauna_operator.render.workloads import (
+    BACKOFF_LIMIT,
+    SCHEDULING_FIELDS,
+    PodSettings,
+    command_pod,
+    job,
+)
 
 SCRATCH = "/scratch"
 EX_USAGE = 64
@@ -29,21 +34,33 @@ ARCHIVE_PORT = 8080
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
-class PodConfig(NamedTuple):
-    """The image that a pod runs and the backup store that it accesses."""
-
-    image: str
-    pull_policy: str
-    pull_secrets: tuple[str, ...]
-    storage: BackupStore
-
-    @classmethod
-    def from_record(cls, record: Record) -> "PodConfig":
-        """Use the recorded values, because the cluster may have changed or been deleted since."""
-        assert record.storage is not None, "set by plan.record_start"
-        return cls(
-            record.image, record.image_pull_policy, record.image_pull_secrets, record.storage
-        )
+def parse_cluster(cluster: Object | None) -> SourceCluster | None:
+    """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
+    if cluster is None or "deletionTimestamp" in cluster["metadata"]:
+        return None
+    if has_foreign_status(cluster):  # the cluster controller is about to clear it
+        cluster = {**cluster, "status": {}}
+    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
+    image, scheduling = desired.spec.image, desired.spec.scheduling
+    members = status.get("members") or ()
+    return SourceCluster(
+        name=desired.name,
+        cluster_id=status.get("clusterID", ""),
+        incarnation=int(status.get("incarnation", 0)),
+        available=has_quorum(status),
+        hibernated=desired.spec.hibernated,
+        hosts=tuple(desired.host(int(member["memberID"])) for member in members),
+        storage=desired.spec.backup.storage,
+        allow_storage_override=desired.spec.backup.allow_storage_override,
+        subpath=status.get("backupSubpath", ""),
+        image=image.reference,
+        image_pull_policy=image.pull_policy,
+        image_pull_secrets=image.pull_secrets,
+        node_selector=scheduling.node_selector,
+        tolerations=scheduling.tolerations,
+        pod_template=pod_template(desired.spec, "backup"),
+        template_error=template_error(desired.spec, "backup"),
+    )
 
 
 def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Manifest:
@@ -68,20 +85,22 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     mounts.append({"name": "scratch", "mountPath": SCRATCH})
     if spec.bandwidth_mib_per_second:
         args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
-    pod = _pod(PodConfig.from_record(record), args, volumes, mounts)
-    pod["nodeSelector"] = dict(cluster.node_selector)
-    pod["tolerations"] = [dict(each) for each in cluster.tolerations]
+    settings = _recorded_settings(record)._replace(
+        node_selector=cluster.node_selector, tolerations=cluster.tolerations
+    )
+    pod = _store_pod(
+        settings, _recorded_storage(record), args, volumes, mounts, keep_empty=SCHEDULING_FIELDS
+    )
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
     assert record.started_at, "set by plan.record_start"
-    job = _job(
+    return _job(
         backup,
-        backup.backup_job_name,
-        "backup",
+        _metadata(backup, backup.backup_job_name, "backup"),
         pod,
+        cluster,
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
-    return customize_workload(job, _template(backup, cluster))
 
 
 def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any]:
@@ -92,9 +111,7 @@ def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any
 
 
 def _anti_affinity(cluster: str) -> Manifest:
-    """Prefer nodes without a member, and above all avoid the leader's: a backup is
-    CPU-intensive.
-    """
+    """Keep the CPU load of a backup away from the members' nodes, above all the leader's."""
     terms = [
         {
             "weight": weight,
@@ -110,18 +127,16 @@ def _anti_affinity(cluster: str) -> Manifest:
 
 def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
-    config = PodConfig.from_record(backup.record)
-    pod = _pod(
-        config._replace(storage=config.storage.without_keys),
+    pod = _store_pod(
+        _recorded_settings(backup.record),
+        _recorded_storage(backup.record).without_keys,
         ["delete-backup", *_backup_id_args(backup)],
         [],
         [],
     )
+    metadata = _metadata(backup, backup.delete_job_name, "delete")
     deadline_s = min(DELETE_JOB_S_MAX, seconds(backup.spec.timeout))
-    job = _job(
-        backup, backup.delete_job_name, "delete", pod, backoff_limit=3, deadline_s=deadline_s
-    )
-    return customize_workload(job, _template(backup, cluster))
+    return _job(backup, metadata, pod, cluster, backoff_limit=BACKOFF_LIMIT, deadline_s=deadline_s)
 
 
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
@@ -136,19 +151,16 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--listen=:{ARCHIVE_PORT}",
     ]
     tls = {"secretName": tls_secret(desired.name), "defaultMode": 0o440}
-    config = PodConfig(
-        cluster.image, cluster.image_pull_policy, cluster.image_pull_secrets, cluster.storage
-    )
-    pod = _pod(
-        config,
+    pod = _store_pod(
+        PodSettings.of_members(desired.spec),
+        cluster.storage,
         args,
         [{"name": "tls", "secret": tls}],
         [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
         kind="archive",
+        keep_empty=SCHEDULING_FIELDS,
     )
     pod["restartPolicy"] = "Always"
-    pod["nodeSelector"] = dict(cluster.node_selector)
-    pod["tolerations"] = [dict(each) for each in cluster.tolerations]
     (container,) = pod["containers"]
     container["ports"] = [{"name": "archive", "containerPort": ARCHIVE_PORT}]
     container["readinessProbe"] = {
@@ -188,122 +200,69 @@ def _backup_id_args(backup: Backup) -> list[str]:
     return [f"--cluster-id={record.cluster_id}", f"--backup-id={record.backup_id}"]
 
 
+def _recorded_settings(record: Record) -> PodSettings:
+    """Use the recorded image, because the cluster may have changed or been deleted since."""
+    return PodSettings(record.image, record.image_pull_policy, record.image_pull_secrets)
+
+
+def _recorded_storage(record: Record) -> BackupStore:
+    assert record.storage is not None, "set by plan.record_start"
+    return record.storage
+
+
+def _metadata(backup: Backup, name: str, component: str) -> Manifest:
+    return {
+        "name": name,
+        "namespace": backup.namespace,
+        "labels": {
+            names.CLUSTER: backup.spec.cluster_ref.name,
+            names.BACKUP: backup.name,
+            names.COMPONENT: component,
+            names.MANAGED_BY: names.OPERATOR,
+        },
+        "ownerReferences": [names.controller_owner(KIND, backup.name, backup.uid)],
+    }
+
+
 def _job(
     backup: Backup,
-    name: str,
-    component: str,
+    metadata: Manifest,
     pod: Manifest,
+    cluster: SourceCluster | None,
     *,
     backoff_limit: int,
     deadline_s: float,
 ) -> Manifest:
-    labels = {
-        names.CLUSTER: backup.spec.cluster_ref.name,
-        names.BACKUP: backup.name,
-        names.COMPONENT: component,
-        names.MANAGED_BY: names.OPERATOR,
-    }
-    usage_error = {"containerName": CONTAINER, "operator": "In", "values": [EX_USAGE]}
-    disrupted = [{"type": "DisruptionTarget", "status": "True"}]
-    return {
-        "apiVersion": "batch/v1",
-        "kind": "Job",
-        "metadata": {
-            "name": name,
-            "namespace": backup.namespace,
-            "labels": labels,
-            "ownerReferences": [
-                {
-                    "apiVersion": names.API_VERSION,
-                    "kind": KIND,
-                    "name": backup.name,
-                    "uid": backup.uid,
-                    "controller": True,
-                }
-            ],
-        },
-        "spec": {
-            "backoffLimit": backoff_limit,
-            "activeDeadlineSeconds": max(1, int(deadline_s)),
-            "ttlSecondsAfterFinished": FINISHED_JOB_TTL_S,
-            "podReplacementPolicy": "Failed",  # two pods must never write the same backup
-            "podFailurePolicy": {
-                "rules": [
-                    {"action": "FailJob", "onExitCodes": usage_error},
-                    {"action": "Ignore", "onPodConditions": disrupted},
-                ]
-            },
-            "template": {"metadata": {"labels": labels}, "spec": pod},
-        },
-    }
+    return job(
+        metadata,
+        pod,
+        _template(backup, cluster),
+        backoff_limit=backoff_limit,
+        deadline_s=max(1, int(deadline_s)),
+        finished_ttl_s=FINISHED_JOB_TTL_S,
+        permanent_exit_codes=[EX_USAGE],
+        survives_disruption=True,  # also ensures that two pods never write the same backup
+    )
 
 
-def _pod(
-    config: PodConfig,
+def _store_pod(
+    settings: PodSettings,
+    storage: BackupStore,
     args: list[str],
     volumes: list[Manifest],
     mounts: list[Manifest],
     *,
     kind: str = "backup",
+    keep_empty: Collection[str] = (),
 ) -> Manifest:
-    access = store_access(config.storage.as_dict, writes=True)
-    spec: Manifest = {
-        "automountServiceAccountToken": False,
-        "enableServiceLinks": False,
-        "restartPolicy": "Never",
-        "terminationGracePeriodSeconds": GRACE_S,
-        "securityContext": pod_security_context(),
-        "containers": [
-            {
-                "name": CONTAINER,
-                "image": config.image,
-                "imagePullPolicy": config.pull_policy,
-                "args": [*args, *access.arguments],
-                "resources": job_resources(kind),
-                "securityContext": container_security_context(),
-                "terminationMessagePolicy": "FallbackToLogsOnError",
-                "volumeMounts": [
-                    *mounts,
-                    *access.mounts,
-                    {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 a mount of the pod
-                ],
-            }
-        ],
-        "volumes": [
-            *volumes,
-            *access.volumes,
-            {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}},
-        ],
-    }
-    if config.pull_secrets:
-        spec["imagePullSecrets"] = [{"name": each} for each in config.pull_secrets]
-    return spec
-
-
-def parse_cluster(cluster: Object | None) -> SourceCluster | None:
-    """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
-    if cluster is None or "deletionTimestamp" in cluster["metadata"]:
-        return None
-    if has_foreign_status(cluster):  # the cluster controller is about to clear it
-        cluster = {**cluster, "status": {}}
-    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
-    image, scheduling = desired.spec.image, desired.spec.scheduling
-    members = status.get("members") or ()
-    return SourceCluster(
-        name=desired.name,
-        cluster_id=status.get("clusterID", ""),
-        incarnation=int(status.get("incarnation", 0)),
-        available=has_quorum(status),
-        hibernated=desired.spec.hibernated,
-        hosts=tuple(desired.host(int(member["memberID"])) for member in members),
-        storage=desired.spec.backup.storage,
-        allow_storage_override=desired.spec.backup.allow_storage_override,
-        subpath=status.get("backupSubpath", ""),
-        image=image.reference,
-        image_pull_policy=image.pull_policy,
-        image_pull_secrets=image.pull_secrets,
-        node_selector=scheduling.node_selector,
-        tolerations=scheduling.tolerations,
-        pod_template=pod_template(desired.spec, "backup"),
-        template_error=template_error(desired.spec, "backup"),
+    """Return the `spec` of a pod that writes to `storage`."""
+    access = store_access(storage.as_dict, writes=True)
+    return command_pod(
+        settings,
+        [*args, *access.arguments],
+        resources=job_resources(kind),
+        volumes=[*volumes, *access.volumes, {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}}],
+        mounts=[*mounts, *access.mounts, {"name": "tmp", "mountPath": "/tmp"}],  # noqa: S108
+        grace_s=GRACE_S,
+        keep_empty=keep_empty,
     )

@@ -7,12 +7,15 @@ often usable only from there. The pod has no cluster label, so the operator igno
 from collections.abc import Sequence
 
 from fauna_operator.model import Spec, names
-from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.objects import Manifest
 from fauna_operator.render.customize import customize, is_customized, pod_template
 from fauna_operator.render.pods import job_resources
-from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
+from fauna_operator.render.workloads import (
+    OPTIONAL_FIELDS,
+    PodSettings,
+    command_pod,
+)
 
 CPU_LIMIT = "500m"  # unless the spec has one; a ResourceQuota on limits.cpu requires it
 
@@ -23,33 +26,20 @@ def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifes
     access = store_access(spec.backup.storage.without_keys.as_dict, writes=False)
     resources = job_resources("backup")
     resources["limits"]["cpu"] = CPU_LIMIT
-    container = {
-        "name": CONTAINER,
-        "image": spec.image.reference,
-        "imagePullPolicy": spec.image.pull_policy,
-        "args": ["list-backups", *access.arguments, *arguments],
-        "resources": resources,
-        "securityContext": container_security_context(),
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": list(access.mounts),
-    }
+    pod_spec = command_pod(
+        PodSettings.of_members(spec),
+        ["list-backups", *access.arguments, *arguments],
+        resources=resources,
+        volumes=access.volumes,
+        mounts=access.mounts,
+        grace_s=1,
+        keep_empty=OPTIONAL_FIELDS,
+    )
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"generateName": "fauna-list-backups-", "labels": {names.COMPONENT: "listing"}},
-        "spec": {
-            "activeDeadlineSeconds": timeout_s,
-            "automountServiceAccountToken": False,
-            "enableServiceLinks": False,
-            "restartPolicy": "Never",
-            "terminationGracePeriodSeconds": 1,
-            "securityContext": pod_security_context(),
-            "containers": [container],
-            "volumes": list(access.volumes),
-            "imagePullSecrets": [{"name": name} for name in spec.image.pull_secrets],
-            "nodeSelector": spec.scheduling.node_selector,
-            "tolerations": list(spec.scheduling.tolerations),
-        },
+        "spec": {**pod_spec, "activeDeadlineSeconds": timeout_s},
     }
     if not is_customized(spec, "backup") and not spec.backup.storage.pvc_name:
         # There may be no FaunaCluster to take a template from, and only a PVC needs the fixed IDs.

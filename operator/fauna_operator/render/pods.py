@@ -6,7 +6,7 @@ golden test pins it, so that an operator upgrade cannot restart members by accid
 By default, pods satisfy the "restricted" Pod Security Standard and have no service account token.
 """
 
-from fauna_operator.model import ClusterIdentity, Desired, names
+from fauna_operator.model import ClusterIdentity, Desired, Spec, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.model.objects import Manifest
@@ -59,6 +59,15 @@ def sample_pod(desired: Desired, kind: str) -> Manifest:
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
     return customize(pod, pod_template(desired.spec, kind))
+
+
+def member_resources(spec: Spec) -> Manifest:
+    """Return the resources of a member, and of a Job that opens a member's data directory."""
+    # Without an ephemeral-storage request, the kubelet evicts this pod first under disk pressure.
+    return {
+        "requests": {"ephemeral-storage": "64Mi", **spec.resources.requests},
+        "limits": dict(spec.resources.limits),
+    }
 
 
 def job_resources(kind: str) -> Manifest:
@@ -146,7 +155,6 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         arguments["--client-tls-dir"] = (
             TLS_DIR if desired.spec.tls.mode == "SelfSigned" else CLIENT_TLS_DIR
         )
-    resources = desired.spec.resources
     return {
         "name": CONTAINER,
         "image": desired.spec.image.reference,
@@ -167,12 +175,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             {"name": "admin", "containerPort": names.ADMIN_PORT},
             {"name": "peer", "containerPort": names.PEER_PORT},
         ],
-        # Without an ephemeral-storage request, the kubelet evicts this pod first under disk
-        # pressure.
-        "resources": {
-            "requests": {"ephemeral-storage": "64Mi", **resources.requests},
-            "limits": dict(resources.limits),
-        },
+        "resources": member_resources(desired.spec),
         "securityContext": container_security_context(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "startupProbe": _probe("/livez", period_s=1, failures=120),

@@ -10,17 +10,19 @@ differ from a member's, so Services and the PodDisruptionBudget do not select it
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
-from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
-from fauna_operator.render.customize import customize_workload, pod_template
+from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
-from fauna_operator.render.pods import DATA_DIR
-from fauna_operator.render.security import container_security_context, pod_security_context
+from fauna_operator.render.pods import DATA_DIR, member_resources
 from fauna_operator.render.stores import store_access
+from fauna_operator.render.workloads import (
+    PodSettings,
+    command_pod,
+    job,
+)
 
-BACKOFF_LIMIT = 3
 # Exit codes that a retry cannot fix: invalid arguments (64) and corrupt backup data (78).
 PERMANENT_EXIT_CODES = (64, 78)
 
@@ -170,94 +172,37 @@ def _job(
         arguments["--target-time"] = job_spec.target_time
     owner = names.owner(desired, controller=True)
     if job_spec.owner is not None:
-        owner = {
-            "apiVersion": names.API_VERSION,
-            "kind": "FaunaRestore",
-            "name": job_spec.owner.name,
-            "uid": job_spec.owner.uid,
-            "controller": True,
-        }
-    labels = names.labels(desired, component="restore")
-    job = {
-        "apiVersion": "batch/v1",
-        "kind": "Job",
-        "metadata": {
-            "name": job_spec.name,
-            "namespace": desired.namespace,
-            "labels": labels,
-            "annotations": {names.PVC_UID: job_spec.pvc_uid},
-            "ownerReferences": [owner],
-        },
-        "spec": {
-            "backoffLimit": BACKOFF_LIMIT,
-            "activeDeadlineSeconds": int(seconds(job_spec.timeout)),
-            "podFailurePolicy": {
-                "rules": [
-                    {
-                        "action": "FailJob",
-                        "onExitCodes": {
-                            "containerName": CONTAINER,
-                            "operator": "In",
-                            "values": list(PERMANENT_EXIT_CODES),
-                        },
-                    }
-                ]
-            },
-            "template": {
-                "metadata": {"labels": labels},
-                "spec": _pod(desired, job_spec, arguments, volume),
-            },
-        },
+        owner = names.controller_owner("FaunaRestore", job_spec.owner.name, job_spec.owner.uid)
+    metadata = {
+        "name": job_spec.name,
+        "namespace": desired.namespace,
+        "labels": names.labels(desired, component="restore"),
+        "annotations": {names.PVC_UID: job_spec.pvc_uid},
+        "ownerReferences": [owner],
     }
-    return customize_workload(job, pod_template(desired.spec, "restore"))
+    return job(
+        metadata,
+        _pod(desired, job_spec.source, arguments, volume),
+        pod_template(desired.spec, "restore"),
+        deadline_s=int(seconds(job_spec.timeout)),
+        permanent_exit_codes=PERMANENT_EXIT_CODES,
+    )
 
 
 def _pod(
-    desired: Desired, job_spec: RestoreJobSpec, arguments: dict[str, str], volume: Manifest
+    desired: Desired, source: ExternalBackup, arguments: dict[str, str], volume: Manifest
 ) -> Manifest:
-    image, scheduling, source = desired.spec.image, desired.spec.scheduling, job_spec.source
     storage = source.storage.with_keys_of(desired.spec.backup.storage)
     access = store_access(storage.as_dict, writes=False)
     flags = [f"{flag}={value}" if value else flag for flag, value in arguments.items()]
-    spec: Manifest = {
-        "automountServiceAccountToken": False,
-        "enableServiceLinks": False,
-        "restartPolicy": "Never",
-        "securityContext": pod_security_context(),
-        "containers": [
-            {
-                "name": CONTAINER,
-                "image": image.reference,
-                "imagePullPolicy": image.pull_policy,
-                "args": [
-                    "restore",
-                    *access.arguments,
-                    *_source_flags(desired, source),
-                    *flags,
-                ],
-                "resources": {
-                    "requests": {"ephemeral-storage": "64Mi", **desired.spec.resources.requests},
-                    "limits": dict(desired.spec.resources.limits),
-                },
-                "securityContext": container_security_context(),
-                "terminationMessagePolicy": "FallbackToLogsOnError",
-                "volumeMounts": [
-                    {"name": "data", "mountPath": DATA_DIR},
-                    {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
-                    *access.mounts,
-                ],
-            }
+    return command_pod(
+        PodSettings.of_members(desired.spec),
+        ["restore", *access.arguments, *_source_flags(desired, source), *flags],
+        resources=member_resources(desired.spec),
+        volumes=[volume, {"name": "tmp", "emptyDir": {"sizeLimit": "256Mi"}}, *access.volumes],
+        mounts=[
+            {"name": "data", "mountPath": DATA_DIR},
+            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
+            *access.mounts,
         ],
-        "volumes": [
-            volume,
-            {"name": "tmp", "emptyDir": {"sizeLimit": "256Mi"}},
-            *access.volumes,
-        ],
-    }
-    if image.pull_secrets:
-        spec["imagePullSecrets"] = [{"name": name} for name in image.pull_secrets]
-    if scheduling.node_selector:
-        spec["nodeSelector"] = scheduling.node_selector
-    if scheduling.tolerations:
-        spec["tolerations"] = list(scheduling.tolerations)
-    return spec
+    )

@@ -1,0 +1,128 @@
+"""The builders of every Job, and of every pod that runs a `faunadb` command other than `serve`.
+
+These pods are unprivileged and have no service account token. The last line of their output
+becomes the termination message, from which `controllers/job/observe.py` reads the result.
+
+Note: the template hash of a workload is a digest of its pod, so it depends on the order of the
+volumes and on whether an empty field is present. A golden test pins every manifest.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from fauna_operator.model import Spec
+from fauna_operator.model.containers import CONTAINER
+from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.render.customize import customize_workload
+from fauna_operator.render.security import container_security_context, pod_security_context
+
+BACKOFF_LIMIT = 3
+SCHEDULING_FIELDS = ("nodeSelector", "tolerations")
+OPTIONAL_FIELDS = ("imagePullSecrets", *SCHEDULING_FIELDS)
+
+
+class PodSettings(NamedTuple):
+    """The image of a pod and the nodes that it may run on."""
+
+    image: str
+    pull_policy: str
+    pull_secrets: Sequence[str]
+    node_selector: Mapping[str, str] = {}
+    tolerations: Sequence[Mapping[str, Any]] = ()
+
+    @classmethod
+    def of_members(cls, spec: Spec) -> "PodSettings":
+        """Return the settings of a cluster's members."""
+        image, scheduling = spec.image, spec.scheduling
+        return cls(
+            image.reference,
+            image.pull_policy,
+            image.pull_secrets,
+            scheduling.node_selector,
+            scheduling.tolerations,
+        )
+
+
+def command_pod(
+    settings: PodSettings,
+    args: Sequence[str],
+    *,
+    resources: Manifest,
+    volumes: Sequence[Manifest],
+    mounts: Sequence[Manifest],
+    grace_s: int | None = None,
+    keep_empty: Collection[str] = (),
+) -> Manifest:
+    """Return the `spec` of a pod that runs `faunadb ARGS` once.
+
+    A `grace_s` of None selects the default of Kubernetes. `keep_empty` names the `OPTIONAL_FIELDS`
+    that are present even if they are empty.
+    """
+    container = {
+        "name": CONTAINER,
+        "image": settings.image,
+        "imagePullPolicy": settings.pull_policy,
+        "args": list(args),
+        "resources": resources,
+        "securityContext": container_security_context(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": list(mounts),
+    }
+    optional = {
+        "imagePullSecrets": [{"name": name} for name in settings.pull_secrets],
+        "nodeSelector": dict(settings.node_selector),
+        "tolerations": [dict(each) for each in settings.tolerations],
+    }
+    spec: Manifest = {
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        "restartPolicy": "Never",
+        "securityContext": pod_security_context(),
+        "containers": [container],
+        "volumes": list(volumes),
+        **{field: value for field, value in optional.items() if value or field in keep_empty},
+    }
+    if grace_s is not None:
+        spec["terminationGracePeriodSeconds"] = grace_s
+    return spec
+
+
+def job(
+    metadata: Manifest,
+    pod: Manifest,
+    template: Object,
+    *,
+    backoff_limit: int = BACKOFF_LIMIT,
+    deadline_s: int | None = None,
+    finished_ttl_s: int | None = None,
+    permanent_exit_codes: Sequence[int] = (),
+    survives_disruption: bool = False,
+) -> Manifest:
+    """Return a Job that runs the result of `command_pod`, with the user's `template` applied.
+
+    The pods get the labels in `metadata`. A duration of None is unlimited. An exit with one of
+    `permanent_exit_codes` fails the Job without a retry. If it `survives_disruption`, an evicted
+    pod does not count as a failure, and is replaced only after it has terminated.
+    """
+    rules: list[Manifest] = []
+    if permanent_exit_codes:
+        codes = {"containerName": CONTAINER, "operator": "In", "values": list(permanent_exit_codes)}
+        rules.append({"action": "FailJob", "onExitCodes": codes})
+    if survives_disruption:
+        disrupted = [{"type": "DisruptionTarget", "status": "True"}]
+        rules.append({"action": "Ignore", "onPodConditions": disrupted})
+    spec = {
+        "backoffLimit": backoff_limit,
+        "activeDeadlineSeconds": deadline_s,
+        "ttlSecondsAfterFinished": finished_ttl_s,
+        "podReplacementPolicy": "Failed" if survives_disruption else None,
+        "podFailurePolicy": {"rules": rules} if rules else None,
+        "template": {"metadata": {"labels": metadata["labels"]}, "spec": pod},
+    }
+    manifest = {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": metadata,
+        "spec": {field: value for field, value in spec.items() if value is not None},
+    }
+    return customize_workload(manifest, template)
