@@ -8,7 +8,7 @@ object has been waiting for `SLOW_START_S`, so a normal start costs no additiona
 import time
 from collections.abc import Iterable, Sequence
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import container_status
@@ -20,7 +20,7 @@ SLOW_START_S = 5.0
 PENDING_S_MAX = 15.0  # a pod that is Pending for longer is reported even without a known cause
 
 
-async def diagnose_pod(kube: Kubernetes, pod: Object) -> Problem | None:
+async def diagnose_pod(kube: KubernetesReader, pod: Object) -> Problem | None:
     """Return why a pod is not running, or None if it runs or is starting normally."""
     problem, metadata = pod_problem(pod), pod["metadata"]
     is_pending = pod.get("status", {}).get("phase", "Pending") == "Pending"
@@ -36,7 +36,9 @@ async def diagnose_pod(kube: Kubernetes, pod: Object) -> Problem | None:
     return problem
 
 
-async def diagnose_job(kube: Kubernetes, job: Object, pods: Sequence[Object]) -> Problem | None:
+async def diagnose_job(
+    kube: KubernetesReader, job: Object, pods: Sequence[Object]
+) -> Problem | None:
     """Return why an unfinished Job is not running. `pods` are its own pods, oldest first."""
     newest = pods[-1] if pods else None
     has_pod = newest is not None and newest.get("status", {}).get("phase") != "Failed"
@@ -47,7 +49,7 @@ async def diagnose_job(kube: Kubernetes, job: Object, pods: Sequence[Object]) ->
     return await diagnose_pod(kube, newest) if newest is not None else None
 
 
-async def diagnose_deployment(kube: Kubernetes, deployment: Object) -> Problem | None:
+async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Problem | None:
     """Return why a Deployment has no ready pod, or None if it has one or the cause is unknown."""
     metadata, status = deployment["metadata"], deployment.get("status") or {}
     if failure := find_condition(status, "ReplicaFailure", "True"):
@@ -60,7 +62,7 @@ async def diagnose_deployment(kube: Kubernetes, deployment: Object) -> Problem |
     return await diagnose_pod(kube, max(pods, key=_created)) if pods else None
 
 
-async def _unbound_pvc(kube: Kubernetes, pod: Object) -> Problem | None:
+async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
     """Return the provisioner's report on the first PVC of a pod that is not bound."""
     metadata = pod["metadata"]
     for volume in pod["spec"].get("volumes", ()):
@@ -86,7 +88,7 @@ def _pending_step(pod: Object) -> str:
     return f"{waiting.get('reason', 'not started')} on node {pod['spec']['nodeName']}"
 
 
-async def _events(kube: Kubernetes, item: Object) -> Sequence[Object]:
+async def _events(kube: KubernetesReader, item: Object) -> Sequence[Object]:
     """Return an object's Events, except the scheduler's, which the pod's status supersedes."""
     try:
         events = await kube.find_events(item["metadata"]["namespace"], item["metadata"]["uid"])

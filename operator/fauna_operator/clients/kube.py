@@ -58,8 +58,8 @@ PATHS = {
 }
 
 
-class Kubernetes(Protocol):
-    """The Kubernetes API as the controllers use it. The tests provide a fake implementation."""
+class KubernetesReader(Protocol):
+    """The calls that store nothing. Controllers make all others through a `ResourceWriter`."""
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
         """Return the current object, or None if it does not exist."""
@@ -73,12 +73,16 @@ class Kubernetes(Protocol):
         """List the Events about the object with this UID."""
         ...
 
-    async def create(self, manifest: Manifest) -> Object:
-        """Create an object. Raises `Stale` if it already exists."""
-        ...
-
     async def dry_run(self, manifest: Manifest) -> None:
         """Validate and admit a new object without storing it. Unknown fields raise `Refused`."""
+        ...
+
+
+class Kubernetes(KubernetesReader, Protocol):
+    """The Kubernetes API as the operator uses it. The tests provide a fake implementation."""
+
+    async def create(self, manifest: Manifest) -> Object:
+        """Create an object. Raises `Stale` if it already exists."""
         ...
 
     async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Object:

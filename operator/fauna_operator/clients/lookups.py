@@ -1,11 +1,13 @@
 """Reads from the Kubernetes API that several controllers need."""
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model.restores import TERMINAL_PHASES
 
 
-async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
+async def active_restores(
+    kube: KubernetesReader, namespace: str, backups: set[str]
+) -> dict[str, str]:
     """Return the unfinished FaunaRestores that read any of `backups`, as restore -> backup name."""
     try:
         items = await kube.find("FaunaRestore", namespace)
@@ -19,7 +21,7 @@ async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -
     return restores
 
 
-async def is_terminating(kube: Kubernetes, namespace: str) -> bool:
+async def is_terminating(kube: KubernetesReader, namespace: str) -> bool:
     """Return whether the namespace is being deleted, or False if reading it is forbidden."""
     try:
         found = await kube.get("Namespace", "", namespace)

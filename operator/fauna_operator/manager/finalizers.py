@@ -13,6 +13,7 @@ from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import backups
 from fauna_operator.model.objects import Object
+from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
@@ -52,16 +53,4 @@ async def _remove_finalizer(kube: Kubernetes, item: Object) -> None:
         metadata["namespace"],
         metadata["name"],
     )
-    await kube.patch(
-        {
-            "apiVersion": item["apiVersion"],
-            "kind": kind,
-            "metadata": {
-                "name": metadata["name"],
-                "namespace": metadata["namespace"],
-                "uid": metadata["uid"],
-                "finalizers": [each for each in metadata["finalizers"] if each != FINALIZERS[kind]],
-            },
-        },
-        apply=False,
-    )
+    await ResourceWriter(kube, item).set_finalizer(FINALIZERS[kind], present=False, force=True)

@@ -1,4 +1,4 @@
 """Infrastructure shared by the controllers.
 
-It holds the reconciler base class, the work queue, change tracking, Kubernetes Events and metrics.
+It holds the reconciler base class, the work queue, the writer, change tracking and metrics.
 """

@@ -6,12 +6,13 @@ current state, the pure function `plan` decides what to do, and `act` writes to 
 """
 
 from abc import ABC, abstractmethod
+from functools import partial
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.runtime.guard import GuardedKubernetes
+from fauna_operator.runtime.writer import ResourceWriter
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
 
@@ -29,7 +30,8 @@ class Reconciler(ABC):
     """Moves one Kubernetes object towards its desired state, one step at a time."""
 
     def __init__(self, kube: Kubernetes, key: Key) -> None:
-        self._kube: Kubernetes = GuardedKubernetes(kube)
+        self._kube: KubernetesReader = kube
+        self._writer_for = partial(ResourceWriter, kube)
         self._key = self._namespace, self._name = key
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._last_plan: object = None
@@ -59,7 +61,9 @@ class Reconciler(ABC):
         """
         resource = await self._kube.get(kind, self._namespace, self._name)
         if resource is not None and has_foreign_status(resource):
-            return await self._kube.replace_status({**resource, "status": {}})
+            writer = self._writer_for(resource)
+            await writer.replace_status({})
+            return writer.resource
         return resource
 
     def _repeat_backoff_s(self, plan: object) -> float:

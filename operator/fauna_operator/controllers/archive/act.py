@@ -1,30 +1,27 @@
-"""API writes for the archive controller: the backup certificate, the archiver and the status."""
+"""API writes for the archive controller: the backup certificate and the archiver."""
 
 from base64 import b64encode
 from dataclasses import dataclass
 from typing import assert_never
 
 from fauna_operator import pki
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCertificate
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Delete, Desired, names
-from fauna_operator.model.objects import Object, secret_data
+from fauna_operator.model.objects import secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
+from fauna_operator.runtime.writer import ResourceWriter
 
 
 @dataclass
 class Actor:
-    """Performs the writes of one reconcile. `resource` is the FaunaCluster as it was read."""
+    """Performs the actions of one reconcile."""
 
-    kube: Kubernetes
+    kube: KubernetesReader
+    writer: ResourceWriter
     desired: Desired
-    resource: Object
     now: float
-
-    async def write_status(self, status: Object) -> None:
-        """Replace the cluster's status. Raises `Stale` if the cluster changed since it was read."""
-        await self.kube.replace_status({**self.resource, "status": status})
 
     async def perform(self, action: Action) -> None:
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
@@ -32,11 +29,9 @@ class Actor:
             case IssueBackupCertificate():
                 await self._issue_certificate(action)
             case Apply():
-                await self.kube.patch(action.manifest, apply=True)
+                await self.writer.apply(action.manifest)
             case Delete():
-                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
-                namespace = self.desired.namespace
-                await self.kube.delete(action.kind, namespace, action.name, preconditions)
+                await self.writer.delete(action.kind, action)
             case _:
                 assert_never(action)
 
@@ -61,4 +56,4 @@ class Actor:
             "type": "Opaque",
             "data": {key: b64encode(value).decode() for key, value in files.items()},
         }
-        await self.kube.patch(manifest, apply=True)
+        await self.writer.apply(manifest)

@@ -6,7 +6,7 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.diagnosis import diagnose_deployment
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Record
@@ -16,7 +16,7 @@ from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
-async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Observation:
+async def observe(kube: KubernetesReader, desired: Desired, resource: Object) -> Observation:
     """Read the backup-related objects of a cluster. Raises `OperatorError` if a read fails."""
     namespace, source = desired.namespace, parse_cluster(resource)
     assert source is not None, "the reconciler skips a cluster that is being deleted"

@@ -62,7 +62,8 @@ class ArchiveReconciler(Reconciler):
         now = self._clock()
         observed = await observe(self._kube, desired, resource)
         actions = plan(observed, now)
-        actor = Actor(self._kube, desired, resource, now)
+        writer = self._writer_for(resource)
+        actor = Actor(self._kube, writer, desired, now)
         for action in actions:
             log.info("%s/%s: %s", desired.namespace, desired.name, action)
             try:
@@ -80,9 +81,9 @@ class ArchiveReconciler(Reconciler):
                     archiver_problem=problem,
                     certificate_problem=problem if for_certificate else None,
                 )
-        status = updated_status(observed, resource.get("status") or {}, desired.generation, now)
+        status = updated_status(observed, writer.status, desired.generation, now)
         if status is not None:
-            await actor.write_status(status)
+            await writer.replace_status(status)
         idle = not actions and status is None and not observed.archive_enabled
         if count is not None and idle:
             self._idle = count, now

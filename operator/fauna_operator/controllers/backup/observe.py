@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.job.observe import observe_job
@@ -31,7 +31,7 @@ from fauna_operator.render.ownership import (
 )
 
 
-async def observe(kube: Kubernetes, backup: Backup) -> Observation:
+async def observe(kube: KubernetesReader, backup: Backup) -> Observation:
     """Read the objects that a backup depends on. Raises `OperatorError` if a read fails."""
     namespace, cluster = backup.namespace, backup.spec.cluster_ref.name
     try:
@@ -72,7 +72,7 @@ def _orphaned_jobs(backup: Backup, *jobs: Object | None) -> tuple[Job, ...]:
 
 
 async def _own_job(
-    kube: Kubernetes, backup: Backup, job: Object | None, pods: Sequence[Object]
+    kube: KubernetesReader, backup: Backup, job: Object | None, pods: Sequence[Object]
 ) -> Job | None:
     """Return the state of a Job, or None unless this very FaunaBackup owns it."""
     if job is None or not is_owned_by(job, backup.uid):
@@ -91,7 +91,7 @@ def describe_backup_failure(job: Object, pods: Sequence[Object]) -> str:
 
 
 async def _missing_dependency(
-    kube: Kubernetes, backup: Backup, source: SourceCluster | None
+    kube: KubernetesReader, backup: Backup, source: SourceCluster | None
 ) -> str:
     """Return a message about the first missing Secret or PVC that the Jobs mount, or ""."""
     namespace, recorded = backup.namespace, backup.record.storage
@@ -119,7 +119,7 @@ async def _missing_dependency(
     return "" if own else conflict_message("Secret", name, cluster)
 
 
-async def _other_running_backups(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
+async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
     """Return the cluster's other running backups. They matter only before this one starts."""
     if backup.record.started_at:
         return ()
@@ -133,14 +133,14 @@ async def _other_running_backups(kube: Kubernetes, backup: Backup) -> tuple[str,
     return tuple(sorted(running_backups))
 
 
-async def _restores_reading(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
+async def _restores_reading(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
     """Return the FaunaRestores that read this backup. They matter only during its deletion."""
     if backup.deleted is None:
         return ()
     return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
 
 
-async def _read_delete_job(kube: Kubernetes, backup: Backup) -> Object | None:
+async def _read_delete_job(kube: KubernetesReader, backup: Backup) -> Object | None:
     if backup.deleted is None:
         return None
     return await kube.get("Job", backup.namespace, backup.delete_job_name)

@@ -60,7 +60,7 @@ class BackupReconciler(Reconciler):
         async with self._locks.get(backup.namespace, backup.spec.cluster_ref.name):
             now = self._clock()
             planned = plan(backup, await observe(self._kube, backup), now)
-            actor = Actor(self._kube, backup, resource, now)
+            actor = Actor(self._writer_for(resource), backup, now)
             await actor.update_status(self._last_error or planned.blocked)
             self._last_error = None
             for action in planned.actions:

@@ -1,8 +1,7 @@
 """Execution of planned actions against the Kubernetes API and the members' admin API.
 
-All of the cluster controller's writes, except Events, go through this module. An action takes
-effect only if its target is unchanged since it was observed. The precondition is a resourceVersion,
-a UID or the ID of the committed Raft configuration.
+An action takes effect only if its target is unchanged since it was observed. The precondition is a
+resourceVersion, a UID or the ID of the committed Raft configuration.
 
 A request with an unknown outcome is not retried here. The next reconcile observes the result.
 """
@@ -19,7 +18,7 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
     Action,
@@ -50,6 +49,7 @@ from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
 from fauna_operator.render import is_up_to_date
+from fauna_operator.runtime.writer import ResourceWriter
 
 ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
@@ -58,20 +58,15 @@ LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recen
 AdminAction = EnableWrites | ChangeMembership | TransferLeadership | DrainMember | SendRootSecrets
 
 
-async def write_status(kube: Kubernetes, resource: Object, status: Object) -> Object:
-    """Replace the status and return the stored resource. Raises `Stale` on a conflict."""
-    return await kube.replace_status({**resource, "status": status})
-
-
 @dataclass
 class Actor:
-    """Performs the actions of one plan. `resource` is updated after each status write."""
+    """Performs the actions of one plan."""
 
-    kube: Kubernetes
+    kube: KubernetesReader
+    writer: ResourceWriter
     members: AdminApi
     desired: Desired
     observed: Observed
-    resource: Object
     now: float
 
     async def perform(self, action: Action) -> None:
@@ -81,8 +76,8 @@ class Actor:
             case PersistIdentity():
                 await self._write_status_fields(msgspec.to_builtins(action.identity))
             case UpdateRestoreStatus():
-                resource = {**action.request.resource, "status": action.status.as_dict}
-                await self.kube.replace_status(resource)
+                restore_writer = self.writer.for_resource(action.request.resource)
+                await restore_writer.replace_status(action.status.as_dict)
             case Create():
                 await self._create(action.manifest)
             case Apply() | RecordTemplate():
@@ -90,9 +85,7 @@ class Actor:
             case Annotate() | ResizePvc():
                 await self._patch(action)
             case Delete():
-                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
-                target = (action.kind, self.desired.namespace, action.name)
-                await self.kube.delete(*target, preconditions, force=action.force)
+                await self.writer.delete(action.kind, action, force=action.force)
             case (
                 CreateCa()
                 | RotateCa()
@@ -129,26 +122,24 @@ class Actor:
 
     async def _write_status_fields(self, fields: Mapping[str, Any]) -> None:
         """Merge `fields` into the status, provided that the resource is unchanged."""
-        status = {**(self.resource.get("status") or {}), **fields}
-        self.resource = await self.kube.replace_status({**self.resource, "status": status})
+        await self.writer.replace_status({**self.writer.status, **fields})
 
     async def _create(self, manifest: Manifest) -> None:
         """Create an object. A pod is created only if the FaunaCluster is unchanged.
 
         A restore records itself in the status before it stops the members. A delayed reconcile that
-        read the resource earlier must not restart one of them. The no-op status write fails in that
-        case.
+        read the resource earlier must not restart one of them. The fence fails in that case.
         """
         if manifest["kind"] == "Pod":
-            self.resource = await self.kube.replace_status(dict(self.resource))
-        await self.kube.create(manifest)
+            await self.writer.fence()
+        await self.writer.create(manifest)
 
     async def _apply(self, manifest: Manifest) -> None:
         """Apply an object. Raises `Refused` if it is stored with other values than the spec's.
 
         Otherwise the same write would be planned forever, and no later rule would run.
         """
-        stored, metadata = await self.kube.patch(manifest, apply=True), manifest["metadata"]
+        stored, metadata = await self.writer.apply(manifest), manifest["metadata"]
         if names.TEMPLATE_HASH not in metadata.get("annotations", {}):
             return
         wanted = {"metadata": metadata, "spec": manifest["spec"]}
@@ -164,28 +155,28 @@ class Actor:
     async def _patch(self, action: Annotate | ResizePvc) -> None:
         """Patch the observed object. A rejected resize is recorded in an annotation on the PVC."""
         if isinstance(action, Annotate):
-            await self.kube.patch(_metadata_patch(self.desired, action), apply=False)
+            await self.writer.patch(_metadata_patch(self.desired, action))
             return
         target = ("PersistentVolumeClaim", action.name, action.uid, action.resource_version)
         spec = {"resources": {"requests": {"storage": action.size}}}
         annotations: dict[str, str | None] = {names.RESIZE_ERROR: None, names.RESIZE_RETRY_AT: None}
         try:
             manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
-            await self.kube.patch({**manifest, "spec": spec}, apply=False)
+            await self.writer.patch({**manifest, "spec": spec})
         except Refused as refused:
             annotations = {
                 names.RESIZE_ERROR: f"{action.size}: {refused}",
                 names.RESIZE_RETRY_AT: iso(self.now + RESIZE_RETRY_S),
             }
             manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
-            await self.kube.patch(manifest, apply=False)
+            await self.writer.patch(manifest)
 
     async def _initialize(self, action: InitializeCluster) -> None:
         """Initialize the cluster on the bootstrap member, if the FaunaCluster is unchanged.
 
         The status is written first, so that a stale reconcile fails before it sends the request.
         """
-        attempts = int((self.resource.get("status") or {}).get("initAttempts", 0))
+        attempts = int(self.writer.status.get("initAttempts", 0))
         await self._write_status_fields({"initAttempts": attempts + 1})
         body = {"cluster_id": action.cluster_id, "incarnation": action.incarnation}
         await self._post(action.member_id, "/cluster/init", body)
@@ -209,12 +200,12 @@ class Actor:
                     files["request"] = request.encode()  # a new CA already satisfies it
                 manifest = self._secret(action.name, files)
                 del manifest["metadata"]["ownerReferences"]  # clients may have pinned this CA
-                await self.kube.create(manifest)
+                await self.writer.create(manifest)
             case CreateRootSecret():
                 root_secret = secrets.token_urlsafe(ROOT_SECRET_BYTES).encode()
                 manifest = self._secret(action.name, {action.key: root_secret})
                 del manifest["metadata"]["ownerReferences"]  # the secret outlives the cluster
-                await self.kube.create(manifest)
+                await self.writer.create(manifest)
             case RotateCa():
                 await self._rotate_ca(action)
             case StoreRootSecrets():
@@ -244,16 +235,16 @@ class Actor:
         manifest = self._secret(action.name, {ENTRY: document, CURRENT_ENTRY: current})
         if action.resource_version:
             manifest["metadata"]["resourceVersion"] = action.resource_version
-            await self.kube.patch(manifest, apply=True)
+            await self.writer.apply(manifest)
         else:
-            await self.kube.create(manifest)
+            await self.writer.create(manifest)
 
     async def _issue_certificate(self, action: IssueCertificate) -> None:
         ca_secret = await self._read_ca(action)
         ca = pki.signer(ca_secret)
         certificate = pki.issue(ca, cluster_id=action.cluster_id, names=action.hosts, now=self.now)
         files = {**_tls_files(certificate), "ca.crt": pki.bundle(ca_secret)}
-        await self.kube.patch(self._secret(action.name, files), apply=True)
+        await self.writer.apply(self._secret(action.name, files))
 
     async def _rotate_ca(self, action: RotateCa) -> None:
         changes = pki.rotation_changes(
@@ -270,7 +261,7 @@ class Actor:
         }
         data = {key: b64encode(value).decode() if value else None for key, value in changes.items()}
         patch = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
-        await self.kube.patch(patch, apply=False)
+        await self.writer.patch(patch)
 
     async def _read_ca(self, action: IssueCertificate | RotateCa) -> dict[str, bytes]:
         """Return the data of the CA Secret. Raises `Stale` unless it is the observed version."""

@@ -23,7 +23,7 @@ import msgspec
 
 from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.cluster.act import Actor, write_status
+from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
 from fauna_operator.controllers.cluster.observe.observe import observe, requery_members
@@ -39,6 +39,7 @@ from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +89,7 @@ class ClusterReconciler(Reconciler):
         self._metrics = metrics or Metrics()
         self._timers = Timers()
         self._templates = TemplateCheck(kube)
-        self._events = EventRecorder(kube)
+        self._events = EventRecorder()
         self._uid = ""
         self._hibernated = False
         self._quota_retries = 0  # since a pod was last created
@@ -123,17 +124,16 @@ class ClusterReconciler(Reconciler):
         decision = plan(desired, observed, now)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
-        original, resource = (
-            resource,
-            await self._update_status(desired, observed, decision, resource, now),
-        )
+        writer = self._writer_for(resource)
+        await self._update_status(writer, desired, observed, decision, now)
+        original, resource = resource, writer.resource
         self._metrics.record_resource(resource)
         self._last_error = None
-        actor = Actor(self._kube, self._members, desired, observed, resource, now)
+        actor = Actor(self._kube, writer, self._members, desired, observed, now)
         for action in decision.actions:
             log.info("%s/%s: %s: %s", desired.namespace, desired.name, decision.rule, action)
             await self._perform(actor, action, decision.rule)
-            await self._events.record_action(desired, action)
+            await self._events.record_action(writer, desired, action)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
         cacheable = _same_except_watermarks(original, resource) and not (
             observed.restore_requests or decision.actions
@@ -163,8 +163,10 @@ class ClusterReconciler(Reconciler):
             is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
             if is_due and self._last_error and stored.get("phase") != UNOBSERVED:
                 unknown = unobserved_status(stored, desired.generation, self._last_error, now)
+                writer = self._writer_for(resource)
                 with suppress(OperatorError):
-                    self._metrics.record_resource(await write_status(self._kube, resource, unknown))
+                    await writer.replace_status(unknown)
+                    self._metrics.record_resource(writer.resource)
             raise
         self._failed_observations = 0
         return msgspec.structs.replace(raw, template_rejections=rejections)
@@ -216,22 +218,25 @@ class ClusterReconciler(Reconciler):
         return self._requeue_after_s(cached.desired, observed, decision)
 
     async def _update_status(
-        self, desired: Desired, observed: Observed, decision: Plan, resource: Object, now: float
-    ) -> Object:
-        """Write the status if it changed, and return the current resource.
+        self,
+        writer: ResourceWriter,
+        desired: Desired,
+        observed: Observed,
+        decision: Plan,
+        now: float,
+    ) -> None:
+        """Write the status if it changed.
 
         The write is conditional on the resourceVersion, so a stale reconcile fails before it acts.
         """
-        old_status = resource.get("status") or {}
+        original, old_status = writer.resource, writer.status
         new_status = self._build_status(desired, observed, decision, old_status, now)
-        if new_status == old_status:
-            return resource
-        stored = await write_status(self._kube, resource, new_status)
-        if self._changes and _same_except_watermarks(resource, stored):
-            versions = (each["metadata"]["resourceVersion"] for each in (resource, stored))
+        if not await writer.set_status(new_status):
+            return
+        if self._changes and _same_except_watermarks(original, writer.resource):
+            versions = (each["metadata"]["resourceVersion"] for each in (original, writer.resource))
             self._changes.record_own_write(("FaunaCluster", *self._key), *versions)
-        await self._events.record_transition(desired, old_status, new_status)
-        return stored
+        await self._events.record_transition(writer, desired, old_status, new_status)
 
     def _build_status(
         self, desired: Desired, observed: Observed, decision: Plan, old_status: Object, now: float

@@ -10,13 +10,11 @@ from dataclasses import dataclass
 from typing import Any, assert_never
 
 from fauna_operator.clients.database_api import Connection, DatabaseClient
-from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
     FINALIZER,
     KEY_ID,
     KEY_REVISION,
-    KIND,
     MANAGER,
     SECRET_ENTRY,
     AbandonSchema,
@@ -36,7 +34,8 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import names
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.objects import Manifest
+from fauna_operator.runtime.writer import ResourceWriter
 
 CREATE_DATABASE = "Database.create(Object.assign({ name: name }, settings)).name"
 UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"
@@ -54,10 +53,9 @@ DELETE_KEY = "Key.byId(id)?.delete(); null"
 class Actor:
     """Performs the actions of one reconcile. `address` is `Observation.address`."""
 
-    kube: Kubernetes
+    writer: ResourceWriter
     client: DatabaseClient
     connection: Connection | None  # None if the cluster is unavailable
-    resource: Object
     database: Database
     address: Mapping[str, str]
 
@@ -66,7 +64,7 @@ class Actor:
         spec = self.database.spec
         match action:
             case SetFinalizer():
-                await self._set_finalizer(present=action.present)
+                await self.writer.set_finalizer(FINALIZER, present=action.present)
             case WriteDatabase():
                 fql = CREATE_DATABASE if action.create else UPDATE_DATABASE
                 await self._query("", fql, name=spec.name, settings=spec.settings)
@@ -87,11 +85,8 @@ class Actor:
                 await self._query(spec.name, fql, id=action.key.id, after_s=action.after_s)
             case UpdateSecret():
                 await self._write_secret(action.secret.name, action.secret, {}, {})
-            case DeleteSecret(secret=secret):
-                preconditions = {"uid": secret.uid, "resourceVersion": secret.resource_version}
-                await self.kube.delete(
-                    "Secret", self.database.namespace, secret.name, preconditions
-                )
+            case DeleteSecret():
+                await self.writer.delete("Secret", action.secret)
             case _:
                 assert_never(action)
 
@@ -102,14 +97,6 @@ class Actor:
     async def _post(self, path: str, files: Mapping[str, str]) -> None:
         assert self.connection is not None, "planned without an available cluster"
         await self.client.post_schema(self.connection, self.database.spec.name, path, files)
-
-    async def _set_finalizer(self, *, present: bool) -> None:
-        metadata = self.resource["metadata"]
-        others = [each for each in metadata.get("finalizers", ()) if each != FINALIZER]
-        patch = {key: metadata[key] for key in ("name", "namespace", "uid", "resourceVersion")}
-        patch["finalizers"] = [*others, FINALIZER] if present else others
-        manifest = {"apiVersion": names.API_VERSION, "kind": KIND, "metadata": patch}
-        await self.kube.patch(manifest, apply=False)
 
     async def _issue_key(self, action: IssueKey) -> None:
         key, database = action.key, self.database.spec.name
@@ -144,7 +131,7 @@ class Actor:
         }
         manifest: Manifest = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
         if existing is None:
-            await self.kube.create({**manifest, "data": data})
+            await self.writer.create({**manifest, "data": data})
         else:
             metadata |= {"uid": existing.uid, "resourceVersion": existing.resource_version}
-            await self.kube.patch({**manifest, "data": {CA_ENTRY: None, **data}}, apply=False)
+            await self.writer.patch({**manifest, "data": {CA_ENTRY: None, **data}})

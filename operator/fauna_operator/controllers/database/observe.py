@@ -6,7 +6,7 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.database_api import Connection, DatabaseClient
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.database.model import (
     CA_ENTRY,
@@ -57,7 +57,7 @@ CONTENTS_QUERY = """{
 class Observer:
     """Observes one FaunaDatabase. `connection` is the one that the last observation used."""
 
-    def __init__(self, kube: Kubernetes, client: DatabaseClient) -> None:
+    def __init__(self, kube: KubernetesReader, client: DatabaseClient) -> None:
         self._kube, self._client = kube, client
         self.connection: Connection | None = None
         self._last_in_sync: tuple[str, SchemaDiff] | None = None  # with its timeline

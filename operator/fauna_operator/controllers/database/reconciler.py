@@ -2,7 +2,6 @@
 
 import logging
 import time
-from contextlib import suppress
 
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
@@ -11,13 +10,13 @@ from fauna_operator.controllers.database.model import KIND, Database, Observatio
 from fauna_operator.controllers.database.observe import Observer
 from fauna_operator.controllers.database.plan import plan
 from fauna_operator.controllers.database.status import EVENT_REASONS, STALLED_REASONS, status
-from fauna_operator.errors import OperatorError, Refused, Unreachable
+from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import Key, Object
-from fauna_operator.runtime.events import event_manifest
+from fauna_operator.model.objects import Key
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
@@ -50,14 +49,15 @@ class DatabaseReconciler(Reconciler):
         except (Refused, Unreachable) as error:
             observed = Observation(unavailable=Blocked("ReconcileFailed", str(error)))
         planned = plan(database, observed)
-        resource = await self._update_status(resource, database, observed, planned)
+        writer = self._writer_for(resource)
+        await self._update_status(writer, database, observed, planned)
         connection = self._observer.connection
-        actor = Actor(self._kube, self._client, connection, resource, database, observed.address)
+        actor = Actor(writer, self._client, connection, database, observed.address)
         for action in planned.actions:
             log.info("%s %s/%s: %s", KIND, *self._key, action)
             await actor.perform(action)
             if reason := EVENT_REASONS.get(type(action)):
-                await self._emit(resource, Event(reason, str(action)))
+                await self._emit(writer, Event(reason, str(action)))
         self._last_error = None
         delay_s = self._repeat_backoff_s(planned.actions)
         if planned.actions:
@@ -66,25 +66,17 @@ class DatabaseReconciler(Reconciler):
         return WAITING_S if is_waiting else IDLE_S
 
     async def _update_status(
-        self, resource: Object, database: Database, observed: Observation, planned: Plan
-    ) -> Object:
-        """Write the status if it has changed, and return the current resource."""
-        before = resource.get("status") or {}
+        self, writer: ResourceWriter, database: Database, observed: Observation, planned: Plan
+    ) -> None:
+        """Write the status if it has changed, and emit an Event for a new cause of a stall."""
+        before = writer.status
         after = status(
             database, observed, planned, self._last_error, before=before, now=time.time()
         )
-        if after == before:
-            return resource
-        updated = await self._kube.replace_status({**resource, "status": after})
+        await writer.set_status(after)
         stalled = find_condition(after, "Stalled")
         if stalled and stalled["message"] != find_condition(before, "Stalled").get("message"):
-            await self._emit(resource, Event(stalled["reason"], stalled["message"], warning=True))
-        return updated
+            await self._emit(writer, Event(stalled["reason"], stalled["message"], warning=True))
 
-    async def _emit(self, resource: Object, event: Event) -> None:
-        regarding = {"kind": KIND, "name": self._name, "uid": resource["metadata"]["uid"]}
-        labels = {names.DATABASE: self._name}
-        with suppress(OperatorError):  # Events are best effort
-            await self._kube.create(
-                event_manifest(regarding, self._namespace, labels, event, time.time())
-            )
+    async def _emit(self, writer: ResourceWriter, event: Event) -> None:
+        await writer.emit(event, {names.DATABASE: self._name}, time.time())

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.clients.diagnosis import diagnose_job
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.job.outcome import (
     blocked_hash,
     external_failure,
@@ -33,7 +33,7 @@ def describe_failure(job: Object, pods: Sequence[Object]) -> str:
     return external_failure(job, pods) or message
 
 
-async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) -> Job | None:
+async def read_job(kube: KubernetesReader, namespace: str, name: str, cluster: str) -> Job | None:
     """Read a Job and its pods. Returns None if the Job does not exist.
 
     Of a Job that does not belong to `cluster`, only the name and the version are returned.
@@ -48,7 +48,7 @@ async def read_job(kube: Kubernetes, namespace: str, name: str, cluster: str) ->
 
 
 async def observe_job(
-    kube: Kubernetes,
+    kube: KubernetesReader,
     job: Object,
     pods: Sequence[Object],
     describe: DescribeFailure = describe_failure,

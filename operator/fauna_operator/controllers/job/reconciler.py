@@ -22,5 +22,5 @@ class JobReconciler(Reconciler):
         for patch in cleanup(job, pods):
             target = patch["kind"], self._namespace, patch["metadata"]["name"]
             log.info("%s %s/%s: the work has ended; stopping its sidecars", *target)
-            await self._kube.patch(patch, apply=False)
+            await self._writer_for(job).patch(patch)
         return None

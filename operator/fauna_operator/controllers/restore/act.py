@@ -3,11 +3,11 @@
 import logging
 from dataclasses import dataclass
 
-from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.restore.plan import Step
 from fauna_operator.errors import Stale
-from fauna_operator.model.restores import RestoreRequest, RestoreStatus
+from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.render.customize import SUPERSEDED
+from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
@@ -16,12 +16,8 @@ log = logging.getLogger(__name__)
 class Actor:
     """Performs the writes of one reconcile."""
 
-    kube: Kubernetes
+    writer: ResourceWriter
     request: RestoreRequest
-
-    async def write_status(self, status: RestoreStatus) -> None:
-        """Replace the status. Raises `Stale` if the restore changed since it was read."""
-        await self.kube.replace_status({**self.request.resource, "status": status.as_dict})
 
     async def perform(self, step: Step) -> None:
         """Perform one step. Raises `Stale`, `Refused` or `Unreachable`."""
@@ -30,13 +26,12 @@ class Actor:
             kind, name = step.create["kind"], step.create["metadata"]["name"]
             log.info("%s/%s: create %s %s", *key, kind, name)
             try:
-                await self.kube.create(step.create)
+                await self.writer.create(step.create)
             except Stale as error:
                 raise Stale(f"{kind} {name}: {error}") from error
         if (job := step.delete) is not None:
             log.info("%s/%s: delete Job %s: %s", *key, job.name, SUPERSEDED)
-            preconditions = {"uid": job.uid, "resourceVersion": job.resource_version}
-            await self.kube.delete("Job", self.request.namespace, job.name, preconditions)
+            await self.writer.delete("Job", job)
         if step.status is not None:
             log.info("%s/%s: %s: %s", *key, step.status.phase, step.status.message)
-            await self.write_status(step.status)
+            await self.writer.replace_status(step.status.as_dict)

@@ -1,6 +1,6 @@
 """API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.job.observe import read_job
 from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
 from fauna_operator.model import Desired, RestoreRequest
@@ -16,7 +16,7 @@ from fauna_operator.model.restores import (
 )
 
 
-async def observe(kube: Kubernetes, request: RestoreRequest) -> Observation:
+async def observe(kube: KubernetesReader, request: RestoreRequest) -> Observation:
     """Read the objects that the restore depends on. Raises `OperatorError` if a read fails."""
     namespace, source, status = request.namespace, request.spec.source, request.status
     phase = status.phase
@@ -50,7 +50,7 @@ def _parse_target(resource: Object) -> TargetCluster:
 
 
 async def _conflicting_restores(
-    kube: Kubernetes, request: RestoreRequest, cluster: Object
+    kube: KubernetesReader, request: RestoreRequest, cluster: Object
 ) -> tuple[str, ...]:
     """Return the names of the other in-place restores that the cluster is carrying out.
 

@@ -45,7 +45,7 @@ class RestoreReconciler(Reconciler):
         request = RestoreRequest.from_resource(resource)
         if request.status.phase in TERMINAL_PHASES:
             return FINISHED_S
-        actor = Actor(self._kube, request)
+        actor = Actor(self._writer_for(resource), request)
         if await self._report_last_error(actor, now):
             return 0.0
         step = plan(request, await observe(self._kube, request), now)
@@ -67,5 +67,5 @@ class RestoreReconciler(Reconciler):
         updated = updated_restore_status(request, now, message=error.message, cause=error.reason)
         if updated == request.status:
             return False
-        await actor.write_status(updated)
+        await actor.writer.replace_status(updated.as_dict)
         return True

@@ -5,30 +5,33 @@ from typing import assert_never
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes
-from fauna_operator.controllers.schedule.plan import Action, Observation, Schedule, SkipRuns, status
+from fauna_operator.controllers.schedule.plan import (
+    Action,
+    Observation,
+    Schedule,
+    ScheduleRecord,
+    SkipRuns,
+    status,
+)
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Object
+from fauna_operator.runtime.writer import ResourceWriter
 
 
 @dataclass
 class Actor:
-    """Performs the writes of one reconcile. `resource` is updated after each status write."""
+    """Performs the writes of one reconcile."""
 
-    kube: Kubernetes
+    writer: ResourceWriter
     schedule: Schedule
     observed: Observation
-    resource: Object
     now: float
 
     async def update_status(self, blocked: Blocked | None) -> Object:
         """Write the status if it has changed, and return it. Raises `Stale` on a conflict."""
-        before = self.resource.get("status") or {}
-        record = self.schedule.record
-        updated = status(self.schedule, self.observed, record, blocked, before=before, now=self.now)
-        if updated != before:
-            self.resource = await self.kube.replace_status({**self.resource, "status": updated})
+        updated = self._status(self.schedule.record, blocked)
+        await self.writer.set_status(updated)
         return updated
 
     async def perform(self, action: Action) -> None:
@@ -37,11 +40,9 @@ class Actor:
             case SkipRuns():
                 await self._skip_runs(action)
             case Create():
-                await self.kube.create(action.manifest)
+                await self.writer.create(action.manifest)
             case Delete():
-                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
-                namespace = self.schedule.namespace
-                await self.kube.delete(action.kind, namespace, action.name, preconditions)
+                await self.writer.delete(action.kind, action)
             case _:
                 assert_never(action)
 
@@ -51,6 +52,8 @@ class Actor:
             last_schedule_time=iso(action.last),
             missed_runs=self.schedule.record.missed_runs + action.missed,
         )
-        before = self.resource.get("status") or {}
-        updated = status(self.schedule, self.observed, record, None, before=before, now=self.now)
-        self.resource = await self.kube.replace_status({**self.resource, "status": updated})
+        await self.writer.replace_status(self._status(record, None))
+
+    def _status(self, record: ScheduleRecord, blocked: Blocked | None) -> Object:
+        before = self.writer.status
+        return status(self.schedule, self.observed, record, blocked, before=before, now=self.now)

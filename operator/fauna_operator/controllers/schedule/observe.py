@@ -1,6 +1,6 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
-from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, Kubernetes
+from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, KubernetesReader
 from fauna_operator.clients.lookups import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
@@ -12,7 +12,7 @@ from fauna_operator.model.objects import Object
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
 
-async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
+async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, f"{names.SCHEDULE}={schedule.name}")
     backups = tuple(_parse_backup(item) for item in items if _is_run_of(item, schedule))
@@ -25,7 +25,9 @@ async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
     return Observation(backups, frozenset(restores.values()), base_backups, hibernated)
 
 
-async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[ScheduledBackup, ...]:
+async def _read_base_backups(
+    kube: KubernetesReader, schedule: Schedule
+) -> tuple[ScheduledBackup, ...]:
     """Return the backups that followed restores of the cluster, if they share our storage."""
     spec = schedule.spec.template.spec
     if spec.storage is not None:

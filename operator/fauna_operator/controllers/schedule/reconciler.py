@@ -39,7 +39,7 @@ class ScheduleReconciler(Reconciler):
         planned = plan(schedule, observed, now)
         blocked = planned if isinstance(planned, Blocked) else None
         actions = () if isinstance(planned, Blocked) else planned
-        actor = Actor(self._kube, schedule, observed, resource, now)
+        actor = Actor(self._writer_for(resource), schedule, observed, now)
         status = await actor.update_status(self._last_error or blocked)
         self._last_error = None
         for action in actions:

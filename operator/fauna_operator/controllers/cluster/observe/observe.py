@@ -17,7 +17,7 @@ import msgspec
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.diagnosis import diagnose_pod
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.cluster.observe import parse
 from fauna_operator.controllers.cluster.observe.recovery import with_recovery_objects
 from fauna_operator.controllers.job.observe import read_job
@@ -48,7 +48,7 @@ SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is querie
 
 
 async def observe(
-    kube: Kubernetes, members: AdminApi, resource: Object, desired: Desired, *, now: float
+    kube: KubernetesReader, members: AdminApi, resource: Object, desired: Desired, *, now: float
 ) -> Observed:
     """Read the current state of a cluster. Raises `OperatorError` if Kubernetes cannot be read.
 
@@ -111,7 +111,7 @@ async def requery_members(
 
 
 async def _read_restore_requests(
-    kube: Kubernetes, desired: Desired, inventory: Inventory
+    kube: KubernetesReader, desired: Desired, inventory: Inventory
 ) -> tuple[RestoreRequest, ...]:
     """Return the accepted in-place FaunaRestores of this cluster, the running one first."""
     try:
@@ -136,7 +136,7 @@ async def _read_restore_requests(
 
 
 async def _read_restore_jobs(
-    kube: Kubernetes, desired: Desired, status: Object, requests: tuple[RestoreRequest, ...]
+    kube: KubernetesReader, desired: Desired, status: Object, requests: tuple[RestoreRequest, ...]
 ) -> tuple[Job, ...]:
     """Return this cluster's restore Jobs, fetching only those that may be in use."""
     job_names = [f"{request.name}-restore" for request in requests if not request.from_survivor]
@@ -149,7 +149,7 @@ async def _read_restore_jobs(
 
 
 async def _read_inspection_jobs(
-    kube: Kubernetes, desired: Desired, inventory: Inventory
+    kube: KubernetesReader, desired: Desired, inventory: Inventory
 ) -> tuple[Job, ...]:
     """Return the Jobs that inspect the volumes, which are needed only if one is a copy."""
     in_use = [pvc for pvc in inventory.pvcs if not pvc.quarantined]
@@ -161,7 +161,7 @@ async def _read_inspection_jobs(
 
 
 async def _with_unlabelled_pvcs(
-    kube: Kubernetes, desired: Desired, inventory: Inventory
+    kube: KubernetesReader, desired: Desired, inventory: Inventory
 ) -> Inventory:
     """Add the PVCs that only have a member's name, such as those made from volume snapshots.
 
@@ -177,7 +177,7 @@ async def _with_unlabelled_pvcs(
 
 
 async def _with_outdated_key_secrets(
-    kube: Kubernetes, desired: Desired, inventory: Inventory
+    kube: KubernetesReader, desired: Desired, inventory: Inventory
 ) -> Inventory:
     """While a new CA is being published, add the FaunaDatabase Secrets that lack it."""
     ca = inventory.ca
@@ -201,7 +201,7 @@ async def _with_outdated_key_secrets(
 
 
 async def _read_inventory(
-    kube: Kubernetes, desired: Desired
+    kube: KubernetesReader, desired: Desired
 ) -> tuple[Inventory, dict[str, bytes], Object | None]:
     """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
     namespace, selector = desired.namespace, f"{names.CLUSTER}={desired.name}"
@@ -265,13 +265,13 @@ async def _read_inventory(
     return inventory, ca_secret, if_own(identity.result(), desired.name)
 
 
-async def _read_root_secret(kube: Kubernetes, desired: Desired) -> Object | None:
+async def _read_root_secret(kube: KubernetesReader, desired: Desired) -> Object | None:
     """Return the root Secret, if the spec names it or the operator has generated it."""
     secret = await kube.get("Secret", desired.namespace, desired.root_secret)
     return secret if desired.spec.auth.root_secret.name else if_own(secret, desired.name)
 
 
-async def _diagnose_members(kube: Kubernetes, items: list[Object]) -> tuple[Pod, ...]:
+async def _diagnose_members(kube: KubernetesReader, items: list[Object]) -> tuple[Pod, ...]:
     """Parse the member pods among `items`, each with the reason that it is not running."""
     pods = [
         msgspec.structs.replace(pod, problem=await diagnose_pod(kube, item))
@@ -281,7 +281,7 @@ async def _diagnose_members(kube: Kubernetes, items: list[Object]) -> tuple[Pod,
     return tuple(pods)
 
 
-async def _read_client_tls(kube: Kubernetes, desired: Desired) -> tuple[Object | None, str]:
+async def _read_client_tls(kube: KubernetesReader, desired: Desired) -> tuple[Object | None, str]:
     """Read the object that `spec.tls.mode` depends on.
 
     Returns the CA ConfigMap (mode SelfSigned, otherwise None) and the reason that the user's
@@ -300,7 +300,7 @@ async def _read_client_tls(kube: Kubernetes, desired: Desired) -> tuple[Object |
     return None, ""
 
 
-async def _read_nodes(kube: Kubernetes, zone_key: str) -> tuple[Node, ...] | None:
+async def _read_nodes(kube: KubernetesReader, zone_key: str) -> tuple[Node, ...] | None:
     """Return the nodes, or None if RBAC denies access, as in a namespace-scoped installation."""
     try:
         items = await kube.find("Node", "")
@@ -309,7 +309,7 @@ async def _read_nodes(kube: Kubernetes, zone_key: str) -> tuple[Node, ...] | Non
     return tuple(parse.node(item, zone_key) for item in items)
 
 
-async def _read_volume_nodes(kube: Kubernetes, pvc: Object) -> tuple[str, ...] | None:
+async def _read_volume_nodes(kube: KubernetesReader, pvc: Object) -> tuple[str, ...] | None:
     """Return the hostnames to which a PVC's volume is pinned.
 
     Returns None for a volume that is not pinned, such as network storage, and when RBAC denies

@@ -4,7 +4,7 @@ import re
 
 import msgspec
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, Observed, RestoreRequest
 from fauna_operator.model.dates import epoch
@@ -15,7 +15,9 @@ from fauna_operator.render.restores import auto_restore_name, base_backup_name
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
 
-async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Observed) -> Observed:
+async def with_recovery_objects(
+    kube: KubernetesReader, desired: Desired, observed: Observed
+) -> Observed:
     """Return `observed` with the base backup, the automatic restore and unclaimed volumes."""
     identity, leader, settings = observed.status_identity, observed.leader, desired.spec.backup
     if identity is None:
@@ -45,7 +47,7 @@ async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Ob
 
 
 async def _read_unclaimed_volumes(
-    kube: Kubernetes, desired: Desired, observed: Observed
+    kube: KubernetesReader, desired: Desired, observed: Observed
 ) -> tuple[UnclaimedVolume, ...] | None:
     """Return the members' PersistentVolumes that outlived their PVCs, or None without access."""
     try:

@@ -6,7 +6,7 @@ fields, invalid values, a missing service account and violations of admission po
 
 from contextlib import suppress
 
-from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
 from fauna_operator.model.problems import QUOTA_EXCEEDED
@@ -19,7 +19,7 @@ RETRY_S = 10.0  # a rejection can end without a change of the spec
 class TemplateCheck:
     """Remembers the API server's verdict on one cluster's templates until the spec changes."""
 
-    def __init__(self, kube: Kubernetes) -> None:
+    def __init__(self, kube: KubernetesReader) -> None:
         self._kube = kube
         self._checked: tuple[str, int] | None = None  # the UID and generation of the FaunaCluster
         self._checked_at_s = 0.0

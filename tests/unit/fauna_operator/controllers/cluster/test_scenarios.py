@@ -21,6 +21,7 @@ from fauna_operator.model import (
     Pod,
     names,
 )
+from fauna_operator.runtime.writer import ResourceWriter
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
     NAME,
@@ -97,7 +98,9 @@ def test_operator_with_stale_resource_cannot_initialize_cluster() -> None:
     env._bump_version(env.objects[names.KIND, NAME])
     desired = Desired.from_resource(read)
     pods = (Pod(1, f"{NAME}-1", "p1", "1", ip="10.0.0.1"),)
-    actor = Actor(env, env, desired, Observed("1", Inventory(pods=pods)), read, now=1.0)
+    actor = Actor(
+        env, ResourceWriter(env, read), env, desired, Observed("1", Inventory(pods=pods)), now=1.0
+    )
 
     with pytest.raises(Stale):
         asyncio.run(actor.perform(InitializeCluster(1, "ab", 1)))
@@ -573,12 +576,13 @@ def test_quorum_loss_records_one_event() -> None:
 
 def test_events_with_same_reason_are_rate_limited() -> None:
     env = new_environment()
-    recorder, desired = EventRecorder(env), Desired.from_resource(env.objects[names.KIND, NAME])
+    writer = ResourceWriter(env, env.objects[names.KIND, NAME])
+    recorder, desired = EventRecorder(), Desired.from_resource(writer.resource)
 
     async def record_many() -> None:
         for member_id in range(50):
             change = ChangeMembership("promote", 1, member_id, ConfigurationId(1, 1, 1))
-            await recorder.record_action(desired, change)
+            await recorder.record_action(writer, desired, change)
 
     asyncio.run(record_many())
 

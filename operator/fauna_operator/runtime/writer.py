@@ -1,0 +1,148 @@
+"""The writer through which every controller changes Kubernetes objects.
+
+A reconciler reads through a `KubernetesReader`, so the type checker rejects any other write. The
+checks in `guard.py` therefore apply to every controller.
+"""
+
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Protocol
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.errors import CreateRefused, OperatorError, Refused, Stale, Unreachable
+from fauna_operator.model import names
+from fauna_operator.model.actions import Event
+from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.problems import creation_failure
+from fauna_operator.runtime.guard import require_allowed, require_own_name
+
+CONTROLLER = "fauna.dev/fauna-operator"
+MESSAGE_CHARS_MAX = 1000
+
+
+class ObservedVersion(Protocol):
+    """One version of an object, as it was observed."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def uid(self) -> str: ...
+    @property
+    def resource_version(self) -> str: ...
+
+
+class ResourceWriter:
+    """The writes of one reconcile, to its resource and to other objects in that namespace.
+
+    `resource` follows each write to it. Such a write raises `Stale` if anything else has changed
+    the resource since it was read. Every method but `emit` may raise `Refused` or `Unreachable`.
+    """
+
+    def __init__(self, kube: Kubernetes, resource: Object) -> None:
+        self._kube = kube
+        self.resource = resource
+
+    def for_resource(self, resource: Object) -> "ResourceWriter":
+        """Return a writer for another resource."""
+        return ResourceWriter(self._kube, resource)
+
+    @property
+    def status(self) -> Object:
+        """The stored status of the resource, or {} if it has none."""
+        return self.resource.get("status") or {}
+
+    async def set_status(self, status: Object) -> bool:
+        """Store `status` if it differs, and return whether it did."""
+        if status == self.status:
+            return False
+        await self.replace_status(status)
+        return True
+
+    async def replace_status(self, status: Object) -> None:
+        """Store `status` even if it is equal, so that an outdated reconcile always fails here."""
+        self.resource = await self._kube.replace_status({**self.resource, "status": status})
+
+    async def fence(self) -> None:
+        """Raise `Stale` if the resource has changed, by writing its status back unchanged."""
+        self.resource = await self._kube.replace_status(dict(self.resource))
+
+    async def set_finalizer(self, finalizer: str, *, present: bool, force: bool = False) -> None:
+        """Add or remove a finalizer. `force` does so even if the resource has changed."""
+        current = self.resource["metadata"].get("finalizers", ())
+        others = [each for each in current if each != finalizer]
+        finalizers = [*others, finalizer] if present else others
+        await self._patch_metadata({"finalizers": finalizers}, force=force)
+
+    async def annotate(self, annotations: Mapping[str, str]) -> None:
+        """Set annotations of the resource."""
+        await self._patch_metadata({"annotations": annotations})
+
+    async def create(self, manifest: Manifest) -> None:
+        """Create an object. Raises `Stale` if it exists, or `NameConflict` if it is not ours."""
+        require_allowed(manifest)
+        try:
+            await self._kube.create(manifest)
+        except Stale:
+            await require_own_name(self._kube, manifest)
+            raise
+        except Refused as refused:
+            raise CreateRefused(creation_failure(manifest, refused), code=refused.code) from refused
+        except Unreachable as error:  # for example, an admission webhook is down
+            raise Unreachable(creation_failure(manifest, error)) from error
+
+    async def apply(self, manifest: Manifest) -> Object:
+        """Create or update an object by server-side apply, and return it as it was stored."""
+        require_allowed(manifest)
+        await require_own_name(self._kube, manifest)
+        return await self._kube.patch(manifest, apply=True)
+
+    async def patch(self, patch: Manifest) -> None:
+        """Send a JSON merge patch. A UID or a resourceVersion in it is a precondition."""
+        await self._kube.patch(patch, apply=False)
+
+    async def delete(self, kind: str, target: ObservedVersion, *, force: bool = False) -> None:
+        """Delete an object. Raises `Stale` if it has changed. `force` skips the grace period."""
+        preconditions = {"uid": target.uid, "resourceVersion": target.resource_version}
+        namespace = self.resource["metadata"]["namespace"]
+        await self._kube.delete(kind, namespace, target.name, preconditions, force=force)
+
+    async def emit(self, event: Event, labels: Mapping[str, str], now: float) -> None:
+        """Write an Event about the resource, ignoring any failure. `now` is in Unix seconds."""
+        with suppress(OperatorError):
+            await self._kube.create(_event_manifest(self.resource, event, labels, now))
+
+    async def _patch_metadata(self, fields: Object, *, force: bool = False) -> None:
+        keys = ("name", "namespace", "uid", *(() if force else ("resourceVersion",)))
+        metadata = {key: self.resource["metadata"][key] for key in keys}
+        patch = {
+            "apiVersion": self.resource["apiVersion"],
+            "kind": self.resource["kind"],
+            "metadata": {**metadata, **fields},
+        }
+        self.resource = await self._kube.patch(patch, apply=False)
+
+
+def _event_manifest(
+    resource: Object, event: Event, labels: Mapping[str, str], now: float
+) -> Manifest:
+    subject = {key: resource["metadata"][key] for key in ("namespace", "name", "uid")}
+    timestamp = datetime.fromtimestamp(now, UTC).isoformat(timespec="microseconds")
+    return {
+        "apiVersion": "events.k8s.io/v1",
+        "kind": "Event",
+        "metadata": {
+            "name": f"{subject['name']}.{secrets.token_hex(8)}",
+            "namespace": subject["namespace"],
+            "labels": dict(labels),
+        },
+        "eventTime": timestamp.replace("+00:00", "Z"),
+        "reportingController": CONTROLLER,
+        "reportingInstance": CONTROLLER,
+        "action": "Reconcile",
+        "reason": event.reason,
+        "type": "Warning" if event.warning else "Normal",
+        "note": event.message[:MESSAGE_CHARS_MAX],
+        "regarding": {"apiVersion": names.API_VERSION, "kind": resource["kind"], **subject},
+    }
