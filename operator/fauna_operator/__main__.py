@@ -22,12 +22,11 @@ from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.network_policy import (
-    OPERATOR_LOCATION,
     OPERATOR_NAMESPACE,
     network_policy_name,
 )
-from fauna_operator.render.restrictions import RESTRICTIONS
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
@@ -110,6 +109,7 @@ def run(
         member_image=member_image,
         allowed_images=allowed_image,
         allowed_endpoints=allowed_endpoint,
+        pod_namespace=os.environ.get("POD_NAMESPACE", ""),
         health_port=health_port,
         log_format=log_format,
     )
@@ -117,10 +117,6 @@ def run(
     if problems:
         _exit("\n".join(problems), USAGE)
     _configure_logging(json=log_format == "json", verbose=verbose)
-    DEFAULT_IMAGE.configure(member_image)
-    RESTRICTIONS.images = (member_image, *allowed_image) if allowed_image else ()
-    RESTRICTIONS.endpoints = allowed_endpoint
-    OPERATOR_LOCATION.namespace = os.environ.get("POD_NAMESPACE", "")
     run_program(run_operator(settings))
 
 
@@ -142,14 +138,14 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
             resource = await kube.get("FaunaCluster", namespace, name)
             if resource is None:
                 return f"FaunaCluster {namespace}/{name} not found"
-            if image := (resource.get("status") or {}).get("image"):
-                DEFAULT_IMAGE.configure(image)  # as the running operator has resolved it
-            desired, now = Desired.from_resource(resource), time.time()
+            # The objects show the image and the namespace of the running operator.
+            image = (resource.get("status") or {}).get("image") or DEFAULT_IMAGE
+            desired, now = Desired.from_resource(resource, image), time.time()
             observed = await observe(kube, AdminClient(session), resource, desired, now=now)
-            policy = observed.inventory.objects.get(f"NetworkPolicy/{network_policy_name(desired)}")
-            annotations = policy["metadata"].get("annotations", {}) if policy else {}
-            OPERATOR_LOCATION.namespace = annotations.get(OPERATOR_NAMESPACE, "")
-            return str(plan(desired, observed, now))
+            stored = observed.inventory.objects.get(f"NetworkPolicy/{network_policy_name(desired)}")
+            annotations = stored["metadata"].get("annotations", {}) if stored else {}
+            policy = OperatorPolicy(image, namespace=annotations.get(OPERATOR_NAMESPACE, ""))
+            return str(plan(desired, observed, now, policy))
 
     try:
         click.echo(asyncio.run(describe_plan()))

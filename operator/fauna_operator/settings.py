@@ -7,6 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.policy import OperatorPolicy
+from fauna_operator.render.restrictions import Restrictions
+
 
 @dataclass(frozen=True)
 class Settings:
@@ -17,11 +21,19 @@ class Settings:
     lease_namespace: str = "default"
     lease_name: str = "fauna-operator"
     identity: str = "fauna-operator"
-    member_image: str = "faunadb:latest"
+    member_image: str = DEFAULT_IMAGE
     allowed_images: tuple[str, ...] = ()  # patterns; empty means all
     allowed_endpoints: tuple[str, ...] = ()  # patterns; empty means all
+    pod_namespace: str = ""  # "" outside Kubernetes
     health_port: int = 8080
     log_format: str = "text"  # "text" or "json"
+
+    @property
+    def policy(self) -> OperatorPolicy:
+        """The settings that the controllers need. The member image is always allowed."""
+        images = (self.member_image, *self.allowed_images) if self.allowed_images else ()
+        restrictions = Restrictions(images, self.allowed_endpoints)
+        return OperatorPolicy(self.member_image, restrictions, self.pod_namespace)
 
     def problems(self) -> list[str]:
         """Return one message for each invalid setting, or [] if all are valid."""

@@ -12,7 +12,7 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import backups
-from fauna_operator.model.objects import Object
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ FINALIZERS = {backups.KIND: backups.FINALIZER, database.KIND: database.FINALIZER
 
 
 async def remove_finalizers_in_terminating_namespaces(
-    kube: Kubernetes, namespaces: tuple[str, ...]
+    kube: Kubernetes, policy: OperatorPolicy, namespaces: tuple[str, ...]
 ) -> None:
     """Remove the operator's finalizers from every resource whose namespace is being deleted.
 
@@ -40,17 +40,17 @@ async def remove_finalizers_in_terminating_namespaces(
                 if found is not None and "deletionTimestamp" in found["metadata"]:
                     for item in items:
                         if item["metadata"]["namespace"] == name:
-                            await _remove_finalizer(kube, item)
+                            await _remove_finalizer(ResourceWriter(kube, policy, item))
     except OperatorError as error:
         log.warning("cannot remove finalizers at shutdown: %s", error)
 
 
-async def _remove_finalizer(kube: Kubernetes, item: Object) -> None:
-    kind, metadata = item["kind"], item["metadata"]
+async def _remove_finalizer(writer: ResourceWriter) -> None:
+    kind, metadata = writer.resource["kind"], writer.resource["metadata"]
     log.warning(
         "%s %s/%s: namespace is terminating; removing the finalizer and retaining the data",
         kind,
         metadata["namespace"],
         metadata["name"],
     )
-    await ResourceWriter(kube, item).set_finalizer(FINALIZERS[kind], present=False, force=True)
+    await writer.set_finalizer(FINALIZERS[kind], present=False, force=True)

@@ -27,6 +27,7 @@ from fauna_operator.manager.leader_election import Lease, LeaseLost
 from fauna_operator.manager.resync import run_resync
 from fauna_operator.manager.watch import ShutdownRequested, WatchMonitor, run_watches
 from fauna_operator.manager.watchdog import Watchdog, WatchStalled
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.clock import SteadyClock
 from fauna_operator.runtime.metrics import Metrics
@@ -60,7 +61,7 @@ async def run(settings: Settings) -> None:
         except* ShutdownRequested:
             if lease.is_held:
                 await remove_finalizers_in_terminating_namespaces(
-                    kube, settings.namespaces or ("",)
+                    kube, settings.policy, settings.namespaces or ("",)
                 )
                 await lease.release()  # lets a standby take over without waiting for the expiry
 
@@ -79,7 +80,7 @@ async def _run_term(
             await lease.acquire()
             log.info("leading as %s", settings.identity)
             metrics.is_leader = True
-            queue = _work_queue(kube, admin_session, metrics, changes)
+            queue = _work_queue(kube, admin_session, metrics, changes, settings.policy)
             monitor = WatchMonitor(watchdog, metrics, namespaces)
             handler = EventHandler(queue, changes)
             group.create_task(lease.hold())
@@ -106,23 +107,33 @@ async def _await_signal() -> None:
 
 
 def _work_queue(
-    kube: Kube, admin_session: AdminSession, metrics: Metrics, changes: ChangeTracker
+    kube: Kube,
+    admin_session: AdminSession,
+    metrics: Metrics,
+    changes: ChangeTracker,
+    policy: OperatorPolicy,
 ) -> WorkQueue:
     """Return a work queue with all controllers registered."""
     locks, clock = ClusterLocks(), SteadyClock()
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
-                kube, AdminClient(admin_session), key, metrics, wall_clock=clock, changes=changes
+                kube,
+                AdminClient(admin_session),
+                key,
+                metrics,
+                wall_clock=clock,
+                changes=changes,
+                policy=policy,
             ),
-            "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock),
-            "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake),
-            "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock),
-            "Job": lambda key: JobReconciler(kube, key),
+            "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),
+            "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake, policy=policy),
+            "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock, policy=policy),
+            "Job": lambda key: JobReconciler(kube, key, policy=policy),
             "FaunaDatabase": lambda key: DatabaseReconciler(
-                kube, DatabaseClient(admin_session), key
+                kube, DatabaseClient(admin_session), key, policy=policy
             ),
-            ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes),
+            ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes, policy=policy),
         },
     )
     return queue

@@ -15,6 +15,11 @@ import msgspec
 
 from fauna_operator.model.stores import Backups, BackupStore
 
+# `--member-image` overrides this. It is the only default that depends on the installation, and is
+# therefore not part of the CRD.
+DEFAULT_REPOSITORY, DEFAULT_TAG = "faunadb", "latest"
+DEFAULT_IMAGE = f"{DEFAULT_REPOSITORY}:{DEFAULT_TAG}"
+
 
 def seconds(text: str) -> float:
     """Convert a duration such as `1h30m` to seconds. An empty string yields 0.
@@ -44,26 +49,11 @@ def quantity(text: str) -> Fraction:
     return Fraction(number) * int((1024 if binary else 1000) ** power)
 
 
-class DefaultImage(msgspec.Struct):
-    """The values for the parts of `spec.image` that a FaunaCluster omits."""
-
-    repository: str = "faunadb"
-    tag: str = "latest"
-
-    def configure(self, reference: str) -> None:
-        """Set both parts from `repository:tag`. Call this before any spec is parsed."""
-        self.repository, _, self.tag = reference.rpartition(":")
-
-
-# The only default that depends on the installation, and therefore not part of the CRD.
-DEFAULT_IMAGE = DefaultImage()
-
-
 class Image(msgspec.Struct, frozen=True, rename="camel"):
     """The container image of the members. `digest` takes precedence over `tag`."""
 
-    repository: str = msgspec.field(default_factory=lambda: DEFAULT_IMAGE.repository)
-    tag: str = msgspec.field(default_factory=lambda: DEFAULT_IMAGE.tag)
+    repository: str = DEFAULT_REPOSITORY
+    tag: str = DEFAULT_TAG
     digest: str = ""
     pull_policy: str = "IfNotPresent"
     pull_secrets: tuple[str, ...] = ()
@@ -263,7 +253,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     storage: Storage
     replicas: int = 3
     max_voters: int = 5
-    image: Image = msgspec.field(default_factory=Image)
+    image: Image = Image()
     resources: Resources = Resources()
     scheduling: Scheduling = Scheduling()
     pod_templates: dict[str, PodTemplate] = {}  # by kind of pod, or "all"
@@ -297,6 +287,19 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
         return self.replicas - self.voters
 
 
+def parse_spec(fields: Mapping[str, Any], default_image: str) -> Spec:
+    """Parse a spec, taking the parts that `image` omits from `default_image` ("repository:tag").
+
+    Raises `msgspec.ValidationError` if it violates the CRD schema.
+    """
+    spec, given = msgspec.convert(fields, Spec), fields.get("image", {})
+    repository, _, tag = default_image.rpartition(":")
+    image = msgspec.structs.replace(
+        spec.image, repository=given.get("repository", repository), tag=given.get("tag", tag)
+    )
+    return msgspec.structs.replace(spec, image=image)
+
+
 class Desired(msgspec.Struct, frozen=True):
     """The metadata and spec of one FaunaCluster, and the object names derived from them."""
 
@@ -309,15 +312,19 @@ class Desired(msgspec.Struct, frozen=True):
     annotations: Mapping[str, str] = {}
 
     @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Desired":
+    def from_resource(
+        cls, resource: Mapping[str, Any], default_image: str = DEFAULT_IMAGE
+    ) -> "Desired":
         """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema.
+
+        A caller that uses `spec.image` must pass `OperatorPolicy.member_image` as `default_image`.
 
         `spec.backup.storage` of the result includes `status.backupSubpath`, so that nothing that a
         copy of a cluster does can reach the original's backups and archive. `spec.restarted_at`
         defaults to `status.restartedAt`, so that removing the field causes no further restart.
         """
         metadata = resource["metadata"]
-        spec = msgspec.convert(resource.get("spec", {}), Spec, strict=True)
+        spec = parse_spec(resource.get("spec", {}), default_image)
         status = resource.get("status") or {}
         if not spec.restarted_at:
             spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))

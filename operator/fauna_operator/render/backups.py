@@ -34,13 +34,13 @@ ARCHIVE_PORT = 8080
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
-def parse_cluster(cluster: Object | None) -> SourceCluster | None:
+def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster | None:
     """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
     if cluster is None or "deletionTimestamp" in cluster["metadata"]:
         return None
     if has_foreign_status(cluster):  # the cluster controller is about to clear it
         cluster = {**cluster, "status": {}}
-    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
+    desired, status = Desired.from_resource(cluster, default_image), cluster.get("status") or {}
     image, scheduling = desired.spec.image, desired.spec.scheduling
     members = status.get("members") or ()
     return SourceCluster(

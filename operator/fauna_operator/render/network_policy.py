@@ -9,7 +9,6 @@ Note: the kubelet's probes and `kubectl port-forward` need no rule. Kubernetes a
 from a pod's own node.
 """
 
-from dataclasses import dataclass
 from typing import Any
 
 from fauna_operator.model import Desired, names
@@ -19,26 +18,16 @@ ADMIN_COMPONENTS = ("archive", "backup", "member")
 OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of the policy
 
 
-@dataclass
-class OperatorLocation:
-    """The namespace of the operator's pod, or "" if the operator runs outside Kubernetes."""
-
-    namespace: str = ""
-
-
-# Set once at startup, like `DEFAULT_IMAGE`.
-OPERATOR_LOCATION = OperatorLocation()
-
-
-def network_policy(desired: Desired) -> Manifest:
+def network_policy(desired: Desired, operator_namespace: str) -> Manifest:
     """Return the NetworkPolicy `{cluster}-members`.
 
-    No selector can describe an operator outside Kubernetes, so it leaves the admin port open.
+    `operator_namespace` is "" for an operator outside Kubernetes. No selector can describe such an
+    operator, so the admin port then stays open.
     """
     members = {"matchLabels": {names.CLUSTER: desired.name, names.COMPONENT: "member"}}
     admin: Manifest = {"ports": _ports(names.ADMIN_PORT)}
-    if OPERATOR_LOCATION.namespace:
-        admin["from"] = _admin_peers(desired)
+    if operator_namespace:
+        admin["from"] = _admin_peers(desired, operator_namespace)
     spec = {
         "podSelector": members,
         "policyTypes": ["Ingress"],
@@ -54,7 +43,7 @@ def network_policy(desired: Desired) -> Manifest:
         "labels": names.labels(desired),
         "annotations": {
             names.TEMPLATE_HASH: names.digest(spec),
-            OPERATOR_NAMESPACE: OPERATOR_LOCATION.namespace,
+            OPERATOR_NAMESPACE: operator_namespace,
         },
         "ownerReferences": [names.owner(desired)],
     }
@@ -67,7 +56,7 @@ def network_policy_name(desired: Desired) -> str:
     return f"{desired.name}-members"
 
 
-def _admin_peers(desired: Desired) -> list[Manifest]:
+def _admin_peers(desired: Desired, operator_namespace: str) -> list[Manifest]:
     own = {
         "matchLabels": {names.CLUSTER: desired.name},
         "matchExpressions": [
@@ -75,9 +64,7 @@ def _admin_peers(desired: Desired) -> list[Manifest]:
         ],
     }
     operator = {
-        "namespaceSelector": {
-            "matchLabels": {"kubernetes.io/metadata.name": OPERATOR_LOCATION.namespace}
-        },
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": operator_namespace}},
         "podSelector": {"matchLabels": {"app.kubernetes.io/name": names.OPERATOR}},
     }
     options = desired.spec.network_policy

@@ -20,7 +20,7 @@ from fauna_operator.render.stores import store_access
 STORE_FLAG = "--store="
 
 
-class Restrictions(msgspec.Struct):
+class Restrictions(msgspec.Struct, frozen=True):
     """The patterns of the allowed images and endpoints. An empty list allows everything."""
 
     images: tuple[str, ...] = ()
@@ -68,10 +68,6 @@ class Restrictions(msgspec.Struct):
             if not any(_matches_endpoint(pattern, endpoint) for pattern in self.endpoints):
                 return _refusal(f"store endpoint {endpoint}", "allowedEndpoints", self.endpoints)
         return ""
-
-
-# Set once at startup, like `DEFAULT_IMAGE`.
-RESTRICTIONS = Restrictions()
 
 
 def _refusal(subject: str, setting: str, patterns: tuple[str, ...]) -> str:

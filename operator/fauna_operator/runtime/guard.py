@@ -15,11 +15,12 @@ from fauna_operator.errors import (
     NameConflict,
     NotAllowed,
 )
-from fauna_operator.model import Spec, names
+from fauna_operator.model import names
+from fauna_operator.model.desired import parse_spec
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import creation_failure
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
-from fauna_operator.render.restrictions import RESTRICTIONS
 
 
 async def require_own_name(kube: KubernetesReader, manifest: Object) -> None:
@@ -38,19 +39,19 @@ async def require_own_name(kube: KubernetesReader, manifest: Object) -> None:
         raise NameConflict(conflict_message(kind, name, cluster))
 
 
-def require_allowed(manifest: Object) -> None:
+def require_allowed(policy: OperatorPolicy, manifest: Object) -> None:
     """Raise `NotAllowed` if the object would run a forbidden image or use a forbidden store."""
     match manifest["kind"]:
         case "Pod":
-            error = RESTRICTIONS.pod_error(manifest["spec"])
+            error = policy.restrictions.pod_error(manifest["spec"])
         case "Job" | "Deployment":
-            error = RESTRICTIONS.pod_error(manifest["spec"]["template"]["spec"])
+            error = policy.restrictions.pod_error(manifest["spec"]["template"]["spec"])
         case "FaunaCluster":
             try:
-                spec = msgspec.convert(manifest["spec"], Spec)
+                spec = parse_spec(manifest["spec"], policy.member_image)
             except msgspec.ValidationError:
                 return  # the API server rejects it with a better message
-            error = RESTRICTIONS.spec_error(spec, bootstrapped=False)
+            error = policy.restrictions.spec_error(spec, bootstrapped=False)
         case _:
             return
     if error:

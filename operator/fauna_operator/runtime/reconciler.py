@@ -12,6 +12,7 @@ from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.writer import ResourceWriter
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
@@ -29,9 +30,12 @@ def backoff_s(retries: int) -> float:
 class Reconciler(ABC):
     """Moves one Kubernetes object towards its desired state, one step at a time."""
 
-    def __init__(self, kube: Kubernetes, key: Key) -> None:
+    def __init__(
+        self, kube: Kubernetes, key: Key, *, policy: OperatorPolicy = DEFAULT_POLICY
+    ) -> None:
         self._kube: KubernetesReader = kube
-        self._writer_for = partial(ResourceWriter, kube)
+        self._writer_for = partial(ResourceWriter, kube, policy)
+        self._policy = policy
         self._key = self._namespace, self._name = key
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._last_plan: object = None

@@ -16,6 +16,7 @@ from fauna_operator.model import names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import creation_failure
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import require_allowed, require_own_name
 
 CONTROLLER = "fauna.dev/fauna-operator"
@@ -40,13 +41,14 @@ class ResourceWriter:
     the resource since it was read. Every method but `emit` may raise `Refused` or `Unreachable`.
     """
 
-    def __init__(self, kube: Kubernetes, resource: Object) -> None:
+    def __init__(self, kube: Kubernetes, policy: OperatorPolicy, resource: Object) -> None:
         self._kube = kube
+        self._policy = policy
         self.resource = resource
 
     def for_resource(self, resource: Object) -> "ResourceWriter":
         """Return a writer for another resource."""
-        return ResourceWriter(self._kube, resource)
+        return ResourceWriter(self._kube, self._policy, resource)
 
     @property
     def status(self) -> Object:
@@ -81,7 +83,7 @@ class ResourceWriter:
 
     async def create(self, manifest: Manifest) -> None:
         """Create an object. Raises `Stale` if it exists, or `NameConflict` if it is not ours."""
-        require_allowed(manifest)
+        require_allowed(self._policy, manifest)
         try:
             await self._kube.create(manifest)
         except Stale:
@@ -94,7 +96,7 @@ class ResourceWriter:
 
     async def apply(self, manifest: Manifest) -> Object:
         """Create or update an object by server-side apply, and return it as it was stored."""
-        require_allowed(manifest)
+        require_allowed(self._policy, manifest)
         await require_own_name(self._kube, manifest)
         return await self._kube.patch(manifest, apply=True)
 

@@ -16,6 +16,7 @@ from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.stores import BackupStore, VolumeStore
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.backups import backup_job, delete_job
 from support.process.cluster import Cluster, run_program
 
@@ -118,7 +119,7 @@ def test_backup_job_creates_backup_and_delete_job_removes_it(
     completed = run_job(job, shared_cluster, tmp_path, tls)
     assert 0 == completed.returncode, completed.stderr
     [action] = plan(
-        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW
+        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW, DEFAULT_POLICY
     ).actions
 
     assert isinstance(action, PersistRecord)
@@ -144,7 +145,7 @@ def test_failed_backup_job_reports_reason_and_detail(
 
     completed = run_job(job, shared_cluster, tmp_path, tls)
     [action] = plan(
-        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW
+        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW, DEFAULT_POLICY
     ).actions
 
     assert isinstance(action, PersistRecord)

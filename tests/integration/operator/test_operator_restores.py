@@ -22,6 +22,7 @@ from fauna_operator.model import (
     RestoreRequest,
     UpdateRestoreStatus,
 )
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from support.process.cluster import Cluster, MemberProcess, wait_until
 
@@ -69,7 +70,7 @@ def observe(
         restore_requests=(request,),
         leaderless_s=60.0,
     )
-    return View(DESIRED, observed.without_stale_incarnations(), 1_000.0)
+    return View(DESIRED, observed.without_stale_incarnations(), 1_000.0, DEFAULT_POLICY)
 
 
 def test_operator_recovers_real_cluster_from_survivor(shared_cluster: Cluster) -> None:

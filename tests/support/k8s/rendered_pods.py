@@ -8,8 +8,10 @@ from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model import ClusterIdentity, Desired, Pvc
 from fauna_operator.model.backups import Backup
+from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.model.restores import ExternalBackup
 from fauna_operator.model.stores import BackupStore, S3Store
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.backups import archive_deployment, backup_job, delete_job, parse_cluster
 from fauna_operator.render.inspection import inspection_job
@@ -32,13 +34,15 @@ def first_step(resource: Object) -> tuple[Backup, Any]:
     """Return a new backup of the cluster and the plan for it."""
     env = fake_jobs.new_environment()
     backup = Backup.from_resource(env.put(fake_jobs.backup(deletionPolicy="Retain")))
-    return backup, plan(backup, Observation(parse_cluster(resource)), env.now)
+    return backup, plan(
+        backup, Observation(parse_cluster(resource, DEFAULT_IMAGE)), env.now, DEFAULT_POLICY
+    )
 
 
 def workloads(**spec: Any) -> dict[str, Object]:
     """Render every Job and the archiver. The deletion Job is for a cluster that is gone."""
     resource = cluster(**spec)
-    desired, source = Desired.from_resource(resource), parse_cluster(resource)
+    desired, source = Desired.from_resource(resource), parse_cluster(resource, DEFAULT_IMAGE)
     assert source is not None
     backup, step = first_step(resource)
     backup = msgspec.structs.replace(backup, record=step.actions[0].record)

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from devcluster import release
-from fauna_operator.model import Desired, desired
+from fauna_operator.model import Desired
 from support.chart import CHART, helm, of_kind, render
 
 REGISTRY = "registry.example.com:5000/team"
@@ -56,14 +56,12 @@ def test_member_image_can_be_set_in_the_chart() -> None:
     [({}, "r:5000/faunadb:1"), ({"tag": "2"}, "r:5000/faunadb:2"), ({"repository": "db"}, "db:1")],
 )
 def test_omitted_parts_of_the_image_come_from_the_operator(
-    monkeypatch: pytest.MonkeyPatch, image: dict[str, str], expected: str
+    image: dict[str, str], expected: str
 ) -> None:
-    monkeypatch.setattr(desired, "DEFAULT_IMAGE", desired.DefaultImage())
-    desired.DEFAULT_IMAGE.configure("r:5000/faunadb:1")
     spec = {"storage": {"size": "1Gi"}, **({"image": image} if image else {})}
     metadata = {"name": "orders", "namespace": "shop", "uid": "u"}
 
-    found = Desired.from_resource({"metadata": metadata, "spec": spec})
+    found = Desired.from_resource({"metadata": metadata, "spec": spec}, "r:5000/faunadb:1")
 
     assert expected == found.spec.image.reference
 

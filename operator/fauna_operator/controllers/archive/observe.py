@@ -12,13 +12,16 @@ from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Record
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object, secret_data
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
-async def observe(kube: KubernetesReader, desired: Desired, resource: Object) -> Observation:
+async def observe(
+    kube: KubernetesReader, desired: Desired, resource: Object, policy: OperatorPolicy
+) -> Observation:
     """Read the backup-related objects of a cluster. Raises `OperatorError` if a read fails."""
-    namespace, source = desired.namespace, parse_cluster(resource)
+    namespace, source = desired.namespace, parse_cluster(resource, policy.member_image)
     assert source is not None, "the reconciler skips a cluster that is being deleted"
     try:
         async with asyncio.TaskGroup() as group:

@@ -14,6 +14,7 @@ from fauna_operator.errors import Refused
 from fauna_operator.model import Desired
 from fauna_operator.model.objects import Key
 from fauna_operator.model.problems import Problem
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.reconciler import Reconciler
@@ -37,8 +38,10 @@ class ArchiveReconciler(Reconciler):
         key: Key,
         clock: Callable[[], float] = time.time,
         changes: ChangeTracker | None = None,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key)
+        super().__init__(kube, key, policy=policy)
         self._clock = clock
         self._changes = changes
         # The change count and the time of the last reconcile, if that one had nothing to do.
@@ -56,11 +59,11 @@ class ArchiveReconciler(Reconciler):
         resource = await self._kube.get("FaunaCluster", self._namespace, self._name)
         if resource is None:
             return None
-        desired = Desired.from_resource(resource)
+        desired = Desired.from_resource(resource, self._policy.member_image)
         if desired.deleting or desired.spec.paused:
             return IDLE_S
         now = self._clock()
-        observed = await observe(self._kube, desired, resource)
+        observed = await observe(self._kube, desired, resource, self._policy)
         actions = plan(observed, now)
         writer = self._writer_for(resource)
         actor = Actor(self._kube, writer, desired, now)

@@ -22,6 +22,7 @@ from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
 from fauna_operator.model.objects import Object
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import (
     belongs_to_cluster,
@@ -31,7 +32,7 @@ from fauna_operator.render.ownership import (
 )
 
 
-async def observe(kube: KubernetesReader, backup: Backup) -> Observation:
+async def observe(kube: KubernetesReader, backup: Backup, policy: OperatorPolicy) -> Observation:
     """Read the objects that a backup depends on. Raises `OperatorError` if a read fails."""
     namespace, cluster = backup.namespace, backup.spec.cluster_ref.name
     try:
@@ -43,7 +44,7 @@ async def observe(kube: KubernetesReader, backup: Backup) -> Observation:
             running_backups = group.create_task(_other_running_backups(kube, backup))
             deletion = group.create_task(_read_delete_job(kube, backup))
             restores = group.create_task(_restores_reading(kube, backup))
-        source = parse_cluster(cluster_resource.result())
+        source = parse_cluster(cluster_resource.result(), policy.member_image)
         missing = await _missing_dependency(kube, backup, source)
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None

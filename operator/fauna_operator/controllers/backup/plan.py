@@ -25,9 +25,9 @@ from fauna_operator.model.backups import TERMINAL_PHASES, VERIFY_LEVELS, Backup,
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
-from fauna_operator.render.restrictions import RESTRICTIONS
 
 CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
 DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
@@ -40,6 +40,7 @@ class View:
     backup: Backup
     observed: Observation
     now: float
+    policy: OperatorPolicy
 
     @property
     def storage(self) -> BackupStore | None:
@@ -160,7 +161,7 @@ def delete_data(view: View) -> RuleResult:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
     backup, cluster = view.backup, view.observed.cluster
     image = backup.record.image
-    if cluster is not None and (not image or RESTRICTIONS.image_error(image, {})):
+    if cluster is not None and (not image or view.policy.restrictions.image_error(image, {})):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
     if job is None:
         return (Create(delete_job(backup, cluster)),)
@@ -227,7 +228,8 @@ def _start_blocker(view: View) -> Blocked | None:
         f"spec.storage is not the storage of FaunaCluster {name}; omit it, or set "
         "spec.backup.allowStorageOverride in the FaunaCluster"
     )
-    forbidden = RESTRICTIONS.store_error(view.storage) or RESTRICTIONS.image_error(
+    restrictions = view.policy.restrictions
+    forbidden = restrictions.store_error(view.storage) or restrictions.image_error(
         cluster.image, cluster.pod_template.get("spec", {})
     )
     others = f"FaunaBackup {', '.join(view.observed.running_backups)} is running"
@@ -342,9 +344,9 @@ RULES = (
 )
 
 
-def plan(backup: Backup, observed: Observation, now: float) -> BackupPlan:
+def plan(backup: Backup, observed: Observation, now: float, policy: OperatorPolicy) -> BackupPlan:
     """Return the next step for a backup. `now` is Unix time in seconds."""
-    view = View(backup, observed, now)
+    view = View(backup, observed, now, policy)
     for rule in RULES:
         result = rule.apply(view)
         if isinstance(result, Blocked):

@@ -16,6 +16,7 @@ from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
@@ -43,8 +44,10 @@ class BackupReconciler(Reconciler):
         locks: ClusterLocks,
         key: Key,
         clock: Callable[[], float] = time.time,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key)
+        super().__init__(kube, key, policy=policy)
         self._locks = locks
         self._clock = clock
 
@@ -59,7 +62,8 @@ class BackupReconciler(Reconciler):
         backup = Backup.from_resource(resource)
         async with self._locks.get(backup.namespace, backup.spec.cluster_ref.name):
             now = self._clock()
-            planned = plan(backup, await observe(self._kube, backup), now)
+            observed = await observe(self._kube, backup, self._policy)
+            planned = plan(backup, observed, now, self._policy)
             actor = Actor(self._writer_for(resource), backup, now)
             await actor.update_status(self._last_error or planned.blocked)
             self._last_error = None

@@ -36,6 +36,7 @@ from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan, names
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
@@ -79,8 +80,9 @@ class ClusterReconciler(Reconciler):
         clock: Callable[[], float] = time.monotonic,
         wall_clock: Callable[[], float] | None = None,
         changes: ChangeTracker | None = None,
+        policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
-        super().__init__(kube, key)
+        super().__init__(kube, key, policy=policy)
         self._changes = changes
         self._cached: CachedObservation | None = None
         self._clock = clock
@@ -113,7 +115,7 @@ class ClusterReconciler(Reconciler):
         resource = await self._read("FaunaCluster")
         if resource is None:
             return None
-        desired = Desired.from_resource(resource)
+        desired = Desired.from_resource(resource, self._policy.member_image)
         if self._uid != desired.uid:  # the resource was recreated, so discard the old state
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
         if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
@@ -121,7 +123,7 @@ class ClusterReconciler(Reconciler):
         now = self._now()
         raw = await self._observe(resource, desired, now)
         observed = self._timers.update(raw, self._clock())
-        decision = plan(desired, observed, now)
+        decision = plan(desired, observed, now, self._policy)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
         writer = self._writer_for(resource)
@@ -208,7 +210,7 @@ class ClusterReconciler(Reconciler):
         now = self._now()
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
         observed = self._timers.update(raw, self._clock())
-        decision = plan(cached.desired, observed, now)
+        decision = plan(cached.desired, observed, now, self._policy)
         old_status: Object = cached.resource.get("status") or {}
         if (
             decision.actions

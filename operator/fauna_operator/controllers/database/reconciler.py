@@ -15,6 +15,7 @@ from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Key
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -28,8 +29,15 @@ WAITING_S = 3.0
 class DatabaseReconciler(Reconciler):
     """Reconciles one FaunaDatabase."""
 
-    def __init__(self, kube: Kubernetes, client: DatabaseClient, key: Key) -> None:
-        super().__init__(kube, key)
+    def __init__(
+        self,
+        kube: Kubernetes,
+        client: DatabaseClient,
+        key: Key,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
+    ) -> None:
+        super().__init__(kube, key, policy=policy)
         self._client = client
         self._observer = Observer(kube, client)
 

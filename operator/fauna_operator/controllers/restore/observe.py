@@ -14,9 +14,12 @@ from fauna_operator.model.restores import (
     SCALING_UP,
     VALIDATING,
 )
+from fauna_operator.policy import OperatorPolicy
 
 
-async def observe(kube: KubernetesReader, request: RestoreRequest) -> Observation:
+async def observe(
+    kube: KubernetesReader, request: RestoreRequest, policy: OperatorPolicy
+) -> Observation:
     """Read the objects that the restore depends on. Raises `OperatorError` if a read fails."""
     namespace, source, status = request.namespace, request.spec.source, request.status
     phase = status.phase
@@ -27,7 +30,7 @@ async def observe(kube: KubernetesReader, request: RestoreRequest) -> Observatio
 
     cluster = await kube.get("FaunaCluster", namespace, request.cluster)
     return Observation(
-        target=_parse_target(cluster) if cluster is not None else None,
+        target=_parse_target(cluster, policy) if cluster is not None else None,
         backup=await read_backup(source.backup_name if phase == PENDING else ""),
         safety_backup=await read_backup(
             status.safety_backup_name if phase == SAFETY_BACKUP else ""
@@ -43,9 +46,11 @@ async def observe(kube: KubernetesReader, request: RestoreRequest) -> Observatio
     )
 
 
-def _parse_target(resource: Object) -> TargetCluster:
+def _parse_target(resource: Object, policy: OperatorPolicy) -> TargetCluster:
     return TargetCluster(
-        Desired.from_resource(resource), resource.get("status") or {}, resource["spec"]
+        Desired.from_resource(resource, policy.member_image),
+        resource.get("status") or {},
+        resource["spec"],
     )
 
 

@@ -45,6 +45,7 @@ from fauna_operator.model.restores import (
     RestoreStatus,
     updated_restore_status,
 )
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
@@ -78,7 +79,9 @@ class Step(msgspec.Struct, frozen=True):
     delete: Job | None = None
 
 
-def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
+def plan(
+    request: RestoreRequest, observed: Observation, now: float, policy: OperatorPolicy
+) -> Step:
     """Return the next step for a restore. `now` is Unix time in seconds."""
     phase = request.status.phase
     if phase in TERMINAL_PHASES:
@@ -90,12 +93,10 @@ def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
         return _update_status(request, now, phase=FAILED, message=rejection)
     if phase in CLUSTER_OWNED_PHASES:
         return Step()
-    return {
-        PENDING: _start,
-        VALIDATING: _validate,
-        SAFETY_BACKUP: _await_safety_backup,
-        CREATING: _create_cluster,
-    }[phase](request, observed, now)
+    if phase == VALIDATING:
+        return _validate(request, observed, now, _desired(request, observed, policy))
+    steps = {PENDING: _start, SAFETY_BACKUP: _await_safety_backup, CREATING: _create_cluster}
+    return steps[phase](request, observed, now)
 
 
 def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float) -> Step | None:
@@ -283,11 +284,11 @@ def _with_default_name(
     return msgspec.structs.replace(source, cluster_name=f"{request.namespace}/{request.cluster}")
 
 
-def _validate(request: RestoreRequest, observed: Observation, now: float) -> Step:
+def _validate(request: RestoreRequest, observed: Observation, now: float, desired: Desired) -> Step:
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
     job = observed.validation_job
     if job is None:
-        return _create_validation_job(request, observed, now)
+        return _create_validation_job(request, desired, now)
     if job.pvc_uid != request.uid:
         why = f"Job {job.name} from an earlier restore with this name still exists; delete it"
         conflict = conflict_message("Job", job.name, request.cluster)
@@ -296,14 +297,14 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         return _update_status(
             request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
         )
-    if job.blocked_hash and supersedes(_trial_job(request, observed), job.blocked_hash):
+    if job.blocked_hash and supersedes(_trial_job(request, desired), job.blocked_hash):
         return Step(delete=job)
     if job.state != "Complete":
         return _wait(request, now, job.progress("validating the backup"), job.cause)
     return _after_validation(request, observed, job, now)
 
 
-def _trial_job(request: RestoreRequest, observed: Observation) -> Manifest:
+def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
     job_spec = RestoreJobSpec(
@@ -319,13 +320,13 @@ def _trial_job(request: RestoreRequest, observed: Observation) -> Manifest:
         timeout=request.spec.timeout,
         owner=request,
     )
-    return trial_job(_desired(request, observed), job_spec)
+    return trial_job(desired, job_spec)
 
 
-def _create_validation_job(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    if error := template_error(_desired(request, observed).spec, "restore"):
+def _create_validation_job(request: RestoreRequest, desired: Desired, now: float) -> Step:
+    if error := template_error(desired.spec, "restore"):
         return _wait(request, now, error, "InvalidPodTemplate")
-    return Step(create=_trial_job(request, observed))
+    return Step(create=_trial_job(request, desired))
 
 
 def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
@@ -363,14 +364,16 @@ def validation_job_name(request: RestoreRequest) -> str:
     return f"{request.name}-validate"
 
 
-def _desired(request: RestoreRequest, observed: Observation) -> Desired:
+def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPolicy) -> Desired:
     """Return the cluster spec that provides the validation Job's image and scheduling."""
     if observed.target is not None:
         return observed.target.desired
     metadata = {"name": request.cluster, "namespace": request.namespace, "uid": ""}
     new_cluster = request.spec.target.new_cluster
     assert new_cluster is not None, "an in-place restore has a target after Pending"
-    return Desired.from_resource({"metadata": metadata, "spec": new_cluster.spec})
+    return Desired.from_resource(
+        {"metadata": metadata, "spec": new_cluster.spec}, policy.member_image
+    )
 
 
 def _minimum_data_loss(target: TargetCluster | None, index: int) -> DataLoss | None:

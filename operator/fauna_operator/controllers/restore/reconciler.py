@@ -18,6 +18,7 @@ from fauna_operator.model.restores import (
     TERMINAL_PHASES,
     updated_restore_status,
 )
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
 
 WAITING_S = 1.0  # poll interval while the restore is in progress
@@ -29,8 +30,15 @@ WakeCallback = Callable[[str, str, str], None]  # kind, namespace, name
 class RestoreReconciler(Reconciler):
     """Reconciles one FaunaRestore."""
 
-    def __init__(self, kube: Kubernetes, key: Key, wake: WakeCallback) -> None:
-        super().__init__(kube, key)
+    def __init__(
+        self,
+        kube: Kubernetes,
+        key: Key,
+        wake: WakeCallback,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
+    ) -> None:
+        super().__init__(kube, key, policy=policy)
         self._wake = wake
 
     async def reconcile(self) -> float | None:
@@ -48,7 +56,8 @@ class RestoreReconciler(Reconciler):
         actor = Actor(self._writer_for(resource), request)
         if await self._report_last_error(actor, now):
             return 0.0
-        step = plan(request, await observe(self._kube, request), now)
+        observed = await observe(self._kube, request, self._policy)
+        step = plan(request, observed, now, self._policy)
         await actor.perform(step)
         if step.status is not None and step.status.phase in CLUSTER_OWNED_PHASES:
             self._wake("FaunaCluster", self._namespace, request.cluster)

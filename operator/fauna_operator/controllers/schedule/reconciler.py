@@ -11,6 +11,7 @@ from fauna_operator.controllers.schedule.plan import SCHEDULE_KIND, Schedule, pl
 from fauna_operator.model import Blocked
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
 
 log = logging.getLogger(__name__)
@@ -22,8 +23,15 @@ WAITING_S = 5.0  # poll interval while the previous backup is still running
 class ScheduleReconciler(Reconciler):
     """Reconciles one FaunaScheduledBackup."""
 
-    def __init__(self, kube: Kubernetes, key: Key, clock: Callable[[], float] = time.time) -> None:
-        super().__init__(kube, key)
+    def __init__(
+        self,
+        kube: Kubernetes,
+        key: Key,
+        clock: Callable[[], float] = time.time,
+        *,
+        policy: OperatorPolicy = DEFAULT_POLICY,
+    ) -> None:
+        super().__init__(kube, key, policy=policy)
         self._clock = clock
 
     async def reconcile(self) -> float | None:

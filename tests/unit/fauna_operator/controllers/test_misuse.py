@@ -19,9 +19,11 @@ from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import container_spec
 from fauna_operator.model.objects import Object
 from fauna_operator.model.stores import BackupStore
-from fauna_operator.render.restrictions import RESTRICTIONS
+from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.render.restrictions import Restrictions
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.workqueue import ReconcileLoop
@@ -32,6 +34,10 @@ KEY = ("default", "orders")
 OURS = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
 ELSEWHERE = {"s3": {"bucket": "loot", "endpoint": "http://elsewhere:9000"}}
 SIDECAR = [{"name": "extra", "image": "evil.example/tool:1"}]
+RESTRICTIONS = Restrictions(
+    images=("faunadb:*", "registry.example/*"), endpoints=("s3://backups", "https://*.example.com")
+)
+RESTRICTED = OperatorPolicy(restrictions=RESTRICTIONS)
 FORBIDDEN_SPECS: list[Object] = [
     {"image": {"repository": "evil.example/faunadb"}},
     {"image": {"repository": "faunadb:5000/evil"}},
@@ -41,12 +47,6 @@ FORBIDDEN_SPECS: list[Object] = [
     {"podTemplates": {"all": {"spec": {"volumes": [{"name": "x", "image": {"reference": "x"}}]}}}},
     {"backup": {"storage": ELSEWHERE}},
 ]
-
-
-@pytest.fixture
-def restricted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RESTRICTIONS, "images", ("faunadb:*", "registry.example/*"))
-    monkeypatch.setattr(RESTRICTIONS, "endpoints", ("s3://backups", "https://*.example.com"))
 
 
 def run(env: Any, reconciler: Reconciler, count: int = 12) -> None:
@@ -61,12 +61,13 @@ def run(env: Any, reconciler: Reconciler, count: int = 12) -> None:
     asyncio.run(main())
 
 
-def run_cluster(env: Any, count: int = 20) -> None:
-    run(env, ClusterReconciler(env, env, KEY), count)
+def run_cluster(env: Any, count: int = 20, policy: OperatorPolicy = DEFAULT_POLICY) -> None:
+    run(env, ClusterReconciler(env, env, KEY, policy=policy), count)
 
 
-def run_backup(env: fake_jobs.BackupEnvironment) -> None:
-    run(env, BackupReconciler(env, ClusterLocks(), ("default", "one"), lambda: env.now), 20)
+def run_backup(env: fake_jobs.BackupEnvironment, policy: OperatorPolicy = DEFAULT_POLICY) -> None:
+    key = ("default", "one")
+    run(env, BackupReconciler(env, ClusterLocks(), key, lambda: env.now, policy=policy), 20)
 
 
 def condition(env: FaultyApiServer, kind: str, name: str, of_type: str = "Ready") -> Any:
@@ -287,36 +288,33 @@ def test_forged_record_cannot_send_the_store_credentials_elsewhere(started: bool
     assert ("FaunaBackup", "one") not in env.objects
 
 
-@pytest.mark.usefixtures("restricted")
 @pytest.mark.parametrize(
     "spec", [*FORBIDDEN_SPECS, {"bootstrap": {"restore": {"storage": ELSEWHERE}}}]
 )
 def test_new_cluster_with_a_forbidden_image_or_store_starts_nothing(spec: Object) -> None:
     env = fake_cluster.new_environment(replicas=1, **spec)
 
-    run_cluster(env, 8)
+    run_cluster(env, 8, policy=RESTRICTED)
 
     assert "NotAllowed" == condition(env, names.KIND, "orders", "Stalled")["reason"]
     assert not {"Pod", "Job"} & kinds(env)
 
 
-@pytest.mark.usefixtures("restricted")
 def test_running_cluster_keeps_its_pods_when_its_spec_becomes_forbidden() -> None:
     env = fake_cluster.new_environment(replicas=1, image={"repository": "registry.example/a/db"})
-    run_cluster(env)
+    run_cluster(env, policy=RESTRICTED)
     assert "True" == condition(env, names.KIND, "orders")["status"]
     before = copy.deepcopy(env.objects["Pod", "orders-1"])
     base = env.objects[names.KIND, "orders"]["spec"]
 
     for spec in FORBIDDEN_SPECS:
         env.objects[names.KIND, "orders"]["spec"] = base | spec
-        run_cluster(env, 3)
+        run_cluster(env, 3, policy=RESTRICTED)
 
         assert "NotAllowed" == condition(env, names.KIND, "orders")["reason"]
         assert before == env.objects["Pod", "orders-1"]
 
 
-@pytest.mark.usefixtures("restricted")
 def test_forbidden_store_gets_no_backup_and_no_archiver() -> None:
     env = fake_jobs.new_environment()
     backup_spec = {"storage": ELSEWHERE, "archive": {"enabled": True}}
@@ -324,15 +322,14 @@ def test_forbidden_store_gets_no_backup_and_no_archiver() -> None:
     stranger(env, "Secret", "orders-ca", OURS, data=ca_data(env.now))
     env.put(fake_jobs.backup())
 
-    run(env, ArchiveReconciler(env, KEY, lambda: env.now), 3)
-    run_backup(env)
+    run(env, ArchiveReconciler(env, KEY, lambda: env.now, policy=RESTRICTED), 3)
+    run_backup(env, policy=RESTRICTED)
 
     assert "NotAllowed" == condition(env, "FaunaBackup", "one")["reason"]
     assert "NotAllowed" == condition(env, names.KIND, "orders", "ArchiveHealthy")["reason"]
     assert not {"Job", "Deployment"} & kinds(env)
 
 
-@pytest.mark.usefixtures("restricted")
 @pytest.mark.parametrize("ids", [{}, {"clusterID": "ab" * 16, "backupID": "b1"}])
 @pytest.mark.parametrize(
     ("spec", "storage"),
@@ -346,13 +343,12 @@ def test_restore_creates_nothing_that_is_forbidden(
     source = {"external": {"storage": storage, **ids}}
     stranger(env, "FaunaRestore", "back", spec={"source": source, "target": target})
 
-    run(env, RestoreReconciler(env, ("default", "back"), lambda *_: None), 5)
+    run(env, RestoreReconciler(env, ("default", "back"), lambda *_: None, policy=RESTRICTED), 5)
 
     assert "does not allow" in env.objects["FaunaRestore", "back"]["status"]["message"]
     assert {"FaunaRestore"} == kinds(env)
 
 
-@pytest.mark.usefixtures("restricted")
 @pytest.mark.parametrize(
     ("storage", "allowed"),
     [
@@ -378,3 +374,55 @@ def test_prefix_cannot_set_the_endpoint() -> None:
     url = urlsplit(store_access(storage, writes=False).arguments[0].removeprefix("--store="))
     assert ("backups", "", "") == (url.netloc, url.query, url.fragment)
     assert "/a?endpoint=http://evil.test#" == unquote(url.path)
+
+
+MIRRORED = OperatorPolicy(member_image="mirror.example/db:7")
+
+
+def images(env: FaultyApiServer, kind: str) -> set[str]:
+    found = [item for (each, _), item in env.objects.items() if each == kind]
+    return {container_spec(item["spec"].get("template", item))["image"] for item in found}
+
+
+def test_members_run_the_default_image_of_the_policy() -> None:
+    env = fake_cluster.new_environment(replicas=1)
+
+    run_cluster(env, policy=MIRRORED)
+
+    assert {MIRRORED.member_image} == images(env, "Pod")
+
+
+def test_backup_and_archiver_run_the_default_image_of_the_policy() -> None:
+    env = fake_jobs.new_environment()
+    spec = env.objects[names.KIND, "orders"]["spec"]
+    spec.pop("image", None)
+    spec["backup"] = {"storage": fake_jobs.STORAGE, "archive": {"enabled": True}}
+    stranger(env, "Secret", "orders-ca", OURS, data=ca_data(env.now))
+    env.put(fake_jobs.backup())
+
+    run(env, ArchiveReconciler(env, KEY, lambda: env.now, policy=MIRRORED), 3)
+    run_backup(env, policy=MIRRORED)
+
+    assert {MIRRORED.member_image} == images(env, "Deployment")
+    assert {MIRRORED.member_image} == images(env, "Job")
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}},
+        {"inPlace": {"clusterName": "orders"}},
+    ],
+)
+def test_validation_job_runs_the_default_image_of_the_policy(target: Object) -> None:
+    env = fake_restore.new_environment()
+    spec = {
+        "source": {"external": {"storage": fake_jobs.STORAGE}},
+        "target": target,
+        "dryRun": True,
+    }
+    stranger(env, "FaunaRestore", "back", spec=spec)
+
+    run(env, RestoreReconciler(env, ("default", "back"), lambda *_: None, policy=MIRRORED), 3)
+
+    assert {MIRRORED.member_image} == images(env, "Job")

@@ -6,13 +6,12 @@ Note: `admitted_ports` follows the Kubernetes API reference. No network plugin i
 import asyncio
 from typing import Any
 
-import pytest
-
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, names
 from fauna_operator.model.containers import container_spec
-from fauna_operator.render.network_policy import OPERATOR_LOCATION, network_policy
+from fauna_operator.policy import OperatorPolicy
+from fauna_operator.render.network_policy import network_policy
 from support.chart import of_kind, render
 from support.k8s import fake_cluster
 from support.k8s.rendered_pods import cluster, pods
@@ -24,13 +23,8 @@ PROMETHEUS = {"app.kubernetes.io/name": "prometheus"}
 POLICY = ("NetworkPolicy", "orders-members")
 
 
-@pytest.fixture(autouse=True)
-def operator_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(OPERATOR_LOCATION, "namespace", "operators")
-
-
-def policy(**options: Any) -> Object:
-    return network_policy(Desired.from_resource(cluster(networkPolicy=options)))
+def policy(operator_namespace: str = "operators", **options: Any) -> Object:
+    return network_policy(Desired.from_resource(cluster(networkPolicy=options)), operator_namespace)
 
 
 def selects(selector: Object, labels: dict[str, str]) -> bool:
@@ -85,9 +79,7 @@ def test_operator_of_the_chart_is_admitted_only_from_its_namespace() -> None:
 
 
 def test_operator_outside_kubernetes_does_not_lock_itself_out() -> None:
-    OPERATOR_LOCATION.namespace = ""
-
-    assert {CLIENT, ADMIN} == admitted_ports(policy(), {}, "elsewhere")
+    assert {CLIENT, ADMIN} == admitted_ports(policy(""), {}, "elsewhere")
 
 
 def test_peers_in_the_spec_reach_the_admin_port_but_not_the_peer_port() -> None:
@@ -101,7 +93,9 @@ def test_peers_in_the_spec_reach_the_admin_port_but_not_the_peer_port() -> None:
 
 def converge(env: fake_cluster.ClusterEnvironment, **options: Any) -> None:
     env.objects[names.KIND, "orders"]["spec"]["networkPolicy"] = options
-    asyncio.run(fake_cluster.converge(env, ClusterReconciler(env, env, ("default", "orders"))))
+    installed = OperatorPolicy(namespace="operators")
+    reconciler = ClusterReconciler(env, env, ("default", "orders"), policy=installed)
+    asyncio.run(fake_cluster.converge(env, reconciler))
 
 
 def test_policy_is_repaired_and_is_deleted_when_it_is_turned_off() -> None:

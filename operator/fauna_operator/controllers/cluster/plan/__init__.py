@@ -30,6 +30,7 @@ from fauna_operator.controllers.cluster.plan import (
 from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
+from fauna_operator.policy import OperatorPolicy
 
 
 class Rule(msgspec.Struct, frozen=True):
@@ -121,9 +122,9 @@ RULES = (
 )
 
 
-def plan(desired: Desired, observed: Observed, now: float) -> Plan:
+def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolicy) -> Plan:
     """Return the next step for a cluster. `now` is in Unix seconds."""
-    view = View(desired, observed, now)
+    view = View(desired, observed, now, policy)
     blockers: list[Blocked] = []
     for rule in RULES:
         outcome = rule.evaluate(view)

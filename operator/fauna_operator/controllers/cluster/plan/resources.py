@@ -84,7 +84,7 @@ def ensure_objects(view: View) -> Outcome:
     else:
         actions += _delete_object(view, "PodDisruptionBudget", desired.name, "enablePDB is false")
     if desired.spec.network_policy.enabled:
-        manifests.append(network_policy(desired))
+        manifests.append(network_policy(desired, view.policy.namespace))
     else:
         why = "networkPolicy.enabled is false"
         actions += _delete_object(view, "NetworkPolicy", network_policy_name(desired), why)

@@ -25,13 +25,12 @@ from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import template_config_map, template_hash
-from fauna_operator.render.restrictions import RESTRICTIONS
 
 
 def report_invalid_templates(view: View) -> Outcome:
     """Report an invalid pod template, or a forbidden image or store. A new cluster waits."""
     bootstrapped = view.identity.bootstrapped
-    forbidden = RESTRICTIONS.spec_error(view.desired.spec, bootstrapped=bootstrapped)
+    forbidden = view.policy.restrictions.spec_error(view.desired.spec, bootstrapped=bootstrapped)
     error = forbidden or next(iter(view.template_errors.values()), "")
     reason = "NotAllowed" if forbidden else "InvalidPodTemplate"
     if not error:

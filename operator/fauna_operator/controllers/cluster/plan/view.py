@@ -26,9 +26,9 @@ from fauna_operator.model import (
 from fauna_operator.model.desired import quorum, seconds
 from fauna_operator.model.identity import merge
 from fauna_operator.model.observed import CONTACT_MS_MAX
+from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import template_hash
 from fauna_operator.render.customize import KINDS, template_error
-from fauna_operator.render.restrictions import RESTRICTIONS
 
 LAG_ENTRIES_MAX = 1_000  # same limit as the member's readiness probe
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
@@ -69,6 +69,7 @@ class View:
     desired: Desired
     observed: Observed
     now: float
+    policy: OperatorPolicy
 
     @cached_property
     def identity(self) -> ClusterIdentity:
@@ -99,8 +100,8 @@ class View:
     @cached_property
     def template_errors(self) -> dict[str, str]:
         """Return the error for each kind of pod whose template is invalid or not allowed."""
-        spec = self.desired.spec
-        errors = {k: template_error(spec, k) or RESTRICTIONS.template_error(spec, k) for k in KINDS}
+        spec, restrictions = self.desired.spec, self.policy.restrictions
+        errors = {k: template_error(spec, k) or restrictions.template_error(spec, k) for k in KINDS}
         return {**self.observed.template_rejections, **{k: why for k, why in errors.items() if why}}
 
     @property

@@ -13,6 +13,7 @@ from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_n
 from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
+from fauna_operator.policy import DEFAULT_POLICY
 from support.k8s.fake_jobs import (
     CLUSTER,
     CLUSTER_ID,
@@ -157,7 +158,7 @@ def test_shutdown_removes_finalizers_only_in_terminating_namespace(terminating: 
     if terminating:
         env.end_namespace()
 
-    asyncio.run(remove_finalizers_in_terminating_namespaces(env, ("",)))
+    asyncio.run(remove_finalizers_in_terminating_namespaces(env, DEFAULT_POLICY, ("",)))
 
     assert terminating is not has_finalizer(env)
     assert ("FaunaBackup", "one") in env.objects

@@ -23,6 +23,7 @@ from fauna_operator.model import Job
 from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
 from fauna_operator.model.dates import iso
 from fauna_operator.model.stores import BackupStore, S3Store
+from fauna_operator.policy import DEFAULT_POLICY
 from support.k8s.fake_jobs import CLUSTER_ID, backup, result
 
 CASES = [
@@ -36,7 +37,7 @@ BUCKET = BackupStore(s3=S3Store("backups"))
 
 @pytest.mark.parametrize("case", CASES)
 def test_plan_matches_case(case: dict[str, Any]) -> None:
-    actual = plan(build_backup(case), build_observation(case), NOW)
+    actual = plan(build_backup(case), build_observation(case), NOW, DEFAULT_POLICY)
 
     expected = [text.replace("CLUSTER", CLUSTER_ID) for text in case.get("actions", [])]
     assert expected == [str(action) for action in actual.actions]

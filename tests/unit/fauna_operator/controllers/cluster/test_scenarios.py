@@ -21,6 +21,7 @@ from fauna_operator.model import (
     Pod,
     names,
 )
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.writer import ResourceWriter
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
@@ -99,7 +100,12 @@ def test_operator_with_stale_resource_cannot_initialize_cluster() -> None:
     desired = Desired.from_resource(read)
     pods = (Pod(1, f"{NAME}-1", "p1", "1", ip="10.0.0.1"),)
     actor = Actor(
-        env, ResourceWriter(env, read), env, desired, Observed("1", Inventory(pods=pods)), now=1.0
+        env,
+        ResourceWriter(env, DEFAULT_POLICY, read),
+        env,
+        desired,
+        Observed("1", Inventory(pods=pods)),
+        now=1.0,
     )
 
     with pytest.raises(Stale):
@@ -576,7 +582,7 @@ def test_quorum_loss_records_one_event() -> None:
 
 def test_events_with_same_reason_are_rate_limited() -> None:
     env = new_environment()
-    writer = ResourceWriter(env, env.objects[names.KIND, NAME])
+    writer = ResourceWriter(env, DEFAULT_POLICY, env.objects[names.KIND, NAME])
     recorder, desired = EventRecorder(), Desired.from_resource(writer.resource)
 
     async def record_many() -> None:

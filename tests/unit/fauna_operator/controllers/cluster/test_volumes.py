@@ -8,6 +8,7 @@ import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.model.observed import Disk
 from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output
@@ -85,7 +86,7 @@ def test_refused_writes_are_reported_until_space_returns() -> None:
     assert ("False", "DiskFull") == found["Available"] == found["Ready"]
     assert "PVCs data-orders-1, data-orders-3 are full" in cluster.message("Available")
     assert not output.is_available(cluster.resource)
-    source = parse_cluster(cluster.resource)
+    source = parse_cluster(cluster.resource, DEFAULT_IMAGE)
     assert source is not None
     assert source.available, "a full cluster can be backed up"
 

@@ -14,6 +14,7 @@ from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreRequest
 from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import backups
 from fauna_operator.render.listing import listing_pod
 from fauna_operator.render.restores import auto_restore
@@ -85,7 +86,9 @@ def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) ->
     resource, created = {"metadata": METADATA, "spec": spec, "status": {}}, []
     result = {"from_cluster_id": ID, "backup_id": "b1", "index": 7}
     for _ in range(10):
-        step = restore_plan.plan(RestoreRequest.from_resource(resource), observed, 1.0)
+        step = restore_plan.plan(
+            RestoreRequest.from_resource(resource), observed, 1.0, DEFAULT_POLICY
+        )
         if step.status is not None:
             resource["status"] = step.status.as_dict
         elif step.create is not None:
@@ -108,7 +111,9 @@ def test_backup_and_archiver_get_the_keys_but_deletion_and_listing_do_not() -> N
 
 @pytest.mark.parametrize("spec", [{}, {"storage": {"s3": {"bucket": "other"}}}])
 def test_backup_to_any_store_uses_the_keys_of_its_cluster(spec: dict[str, Any]) -> None:
-    storage = backup_plan.View(backup({}, **spec), Observation(source_cluster()), 0.0).storage
+    storage = backup_plan.View(
+        backup({}, **spec), Observation(source_cluster()), 0.0, DEFAULT_POLICY
+    ).storage
 
     assert storage is not None
     assert (("keys",), True) == (storage.secret_names, storage.location.endswith("copy-0123abcd"))

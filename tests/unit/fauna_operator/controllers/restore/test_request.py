@@ -16,6 +16,7 @@ from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, R
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.restores import ExternalBackup, RestoreSpec
 from fauna_operator.model.stores import BackupStore, S3Store, StoreCredentials
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from faunadb.cli.main import commands as faunadb
@@ -246,7 +247,7 @@ VALIDATION_JOB = Job(
 def test_plan_returns_expected_step(
     restore: RestoreRequest, observed: Observation, expected: str
 ) -> None:
-    assert expected == describe(plan(restore, observed, 1_000.0))
+    assert expected == describe(plan(restore, observed, 1_000.0, DEFAULT_POLICY))
 
 
 def test_created_cluster_is_recognized_after_api_server_adds_defaults() -> None:
@@ -256,14 +257,18 @@ def test_created_cluster_is_recognized_after_api_server_adds_defaults() -> None:
     stored = {"restore": {**source, "storage": {"s3": {**bucket, **filled}}, "timeout": "12h"}}
     restore = request({"external": source}, COPY, {"phase": "Creating", "source": source})
 
-    step = plan(restore, Observation(target("copy", stored, conditions=READY)), 1_000.0)
+    step = plan(
+        restore, Observation(target("copy", stored, conditions=READY)), 1_000.0, DEFAULT_POLICY
+    )
 
     assert "Completed: the cluster is ready" == describe(step)
 
 
 def test_finished_restore_takes_no_action() -> None:
     for phase in ("Completed", "Failed"):
-        assert Step() == plan(request(EXTERNAL, IN_PLACE, {"phase": phase}), Observation(), 1.0)
+        assert Step() == plan(
+            request(EXTERNAL, IN_PLACE, {"phase": phase}), Observation(), 1.0, DEFAULT_POLICY
+        )
 
 
 def job_spec(**overrides: Any) -> RestoreJobSpec:
@@ -344,7 +349,7 @@ def test_crd_declares_every_status_field() -> None:
     """The API server prunes undeclared fields."""
     crd = yaml.safe_load((ROOT / "crds/faunarestores.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
-    step = plan(request(EXTERNAL, IN_PLACE), Observation(target()), 1_000.0)
+    step = plan(request(EXTERNAL, IN_PLACE), Observation(target()), 1_000.0, DEFAULT_POLICY)
     assert step.status is not None
 
     names = {each.encode_name for each in msgspec.structs.fields(type(step.status))}

@@ -24,6 +24,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.objects import Object
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.writer import ResourceWriter
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
@@ -182,7 +183,7 @@ def test_disruptive_action_requires_recent_leader_status(action: Any) -> None:
     env = converged()
     resource = env.objects[names.KIND, NAME]
     old = Observed("1", Inventory(), leader_queried_at_s=time.monotonic() - 3.0)
-    writer = ResourceWriter(env, resource)
+    writer = ResourceWriter(env, DEFAULT_POLICY, resource)
     actor = Actor(env, writer, env, Desired.from_resource(resource), old, time.time())
     written = len(env.log)
 

@@ -44,6 +44,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
 from fauna_operator.render.network_policy import network_policy
 
@@ -62,7 +63,7 @@ ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 def test_plan_matches_case(case: dict[str, Any]) -> None:
     desired = build_desired(case)
 
-    actual = plan(desired, build_observed(case, desired), NOW)
+    actual = plan(desired, build_observed(case, desired), NOW, DEFAULT_POLICY)
 
     names = hashes(desired)
     expected = [_substitute(text, names) for text in case.get("actions", [])]
@@ -153,7 +154,7 @@ def _inventory(
         *services(desired, read_replicas_only=has_readers),
         disruption_budget(desired, voters),
         ca_config_map(desired, case.get("published_ca", "PEM")),
-        network_policy(desired),
+        network_policy(desired, DEFAULT_POLICY.namespace),
     )
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)

@@ -28,6 +28,7 @@ from fauna_operator.model import (
     Watermark,
 )
 from fauna_operator.model.restores import Confirm
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -92,7 +93,7 @@ def view(
         leaderless_s=overrides.pop("leaderless_s", 60.0),
         **overrides,
     )
-    return View(DESIRED, found, NOW)
+    return View(DESIRED, found, NOW, DEFAULT_POLICY)
 
 
 def action_texts(outcome: Outcome) -> list[str]:

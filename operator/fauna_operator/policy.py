@@ -1,0 +1,17 @@
+"""The settings of the operator's installation that influence what the controllers do."""
+
+import msgspec
+
+from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.render.restrictions import Restrictions
+
+
+class OperatorPolicy(msgspec.Struct, frozen=True):
+    """The administrator's settings for all resources. It is built once, at startup."""
+
+    member_image: str = DEFAULT_IMAGE  # "repository:tag", for the parts that `spec.image` omits
+    restrictions: Restrictions = Restrictions()
+    namespace: str = ""  # of the operator's pod; "" if it runs outside Kubernetes
+
+
+DEFAULT_POLICY = OperatorPolicy()  # that of an operator that is started without options
