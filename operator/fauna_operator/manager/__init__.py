@@ -1,1 +1,1 @@
-"""The operator process: startup, leader election, watches, resync and health endpoints."""
+"""The operator process: startup, leader election, kopf's watches, resync and health endpoints."""

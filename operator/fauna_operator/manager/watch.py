@@ -1,8 +1,7 @@
-"""Watches on the Kubernetes API. This is the only module that imports kopf.
+"""The embedded kopf operator, which watches the Kubernetes API and calls `handlers.py`.
 
-kopf is used only as a source of events, through `kopf.on.event`. Its daemons, timers and change
-handlers are not used, so it stores no finalizers or annotations on any object. If a watch stalls,
-the resync still picks up changes, and the watchdog eventually stops the process.
+kopf never writes to the API, so it stores no finalizers or annotations on any object. If a watch
+stalls, the resync still picks up changes, and the watchdog eventually stops the process.
 """
 
 import os
@@ -16,14 +15,13 @@ import kopf
 
 from fauna_operator.clients.kube import PATHS
 from fauna_operator.manager.event_handler import (
-    CUSTOM_KINDS,
-    OWNER_LABELS,
     WATCHED_CHILD_KINDS,
     WATCHED_KINDS,
     EventHandler,
 )
+from fauna_operator.manager.handlers import REGISTRY
 from fauna_operator.manager.watchdog import Watchdog
-from fauna_operator.model.names import CLUSTER, GROUP
+from fauna_operator.model.names import CLUSTER
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.settings import Settings
 
@@ -82,53 +80,29 @@ def _path(base: str, plural: str, namespace: str) -> str:
     return f"{base}/namespaces/{namespace}/{plural}" if namespace else f"{base}/{plural}"
 
 
+@kopf.on.login(registry=REGISTRY)
+async def login(memo: kopf.Memo, **arguments: Any) -> kopf.AiohttpSession | None:
+    """Authenticate with the kubeconfig or the service account, in a session that is monitored."""
+    monitor: WatchMonitor = memo.monitor
+    if memo.kubeconfig:
+        os.environ["KUBECONFIG"] = memo.kubeconfig
+        info = kopf.login_with_kubeconfig(**arguments)
+    else:
+        info = kopf.login_with_service_account(**arguments)
+    return monitor.session(info) if info is not None else None
+
+
 async def run_watches(handler: EventHandler, settings: Settings, monitor: WatchMonitor) -> None:
     """Run kopf and pass its events to `handler`. Raises `ShutdownRequested` when kopf stops."""
-    registry = kopf.OperatorRegistry()
-
-    @kopf.on.login(registry=registry)
-    async def login(**arguments: Any) -> kopf.AiohttpSession | None:
-        if settings.kubeconfig:
-            os.environ["KUBECONFIG"] = settings.kubeconfig
-            info = kopf.login_with_kubeconfig(**arguments)
-        else:
-            info = kopf.login_with_service_account(**arguments)
-        return monitor.session(info) if info is not None else None
-
-    _register_handlers(registry, handler)
     await kopf.operator(
-        registry=registry,
+        registry=REGISTRY,
+        memo=kopf.Memo(handler=handler, monitor=monitor, kubeconfig=settings.kubeconfig),
         settings=kopf_settings(),
         standalone=True,
         namespaces=settings.namespaces,
         clusterwide=not settings.namespaces,
     )
     raise ShutdownRequested
-
-
-def _register_handlers(registry: kopf.OperatorRegistry, handler: EventHandler) -> None:
-    """Subscribe to the custom resources, and to child objects that carry an owner label."""
-    kinds = {PATHS[kind][1]: kind for kind in WATCHED_KINDS}
-
-    # This must be a coroutine: kopf runs a plain function in a thread, and the work queue and the
-    # change tracker may be used only on the event loop.
-    async def on_event(
-        resource: kopf.Resource,
-        body: kopf.Body,
-        type: str | None,  # noqa: A002
-        **_: Any,
-    ) -> None:
-        handler.enqueue(kinds[resource.plural], body, deleted=type == "DELETED")
-
-    for kind in CUSTOM_KINDS:
-        kopf.on.event(GROUP, "v1alpha1", PATHS[kind][1], registry=registry)(on_event)
-    for kind in WATCHED_CHILD_KINDS:
-        group, version = _group_version(kind)
-        for label in OWNER_LABELS:
-            present = {label: kopf.PRESENT}
-            kopf.on.event(group, version, PATHS[kind][1], labels=present, registry=registry)(
-                on_event
-            )
 
 
 def _group_version(kind: str) -> tuple[str, str]:

@@ -8,7 +8,8 @@ import msgspec
 from fauna_operator.model.desired import Desired
 
 GROUP = "fauna.dev"
-API_VERSION = f"{GROUP}/v1alpha1"
+VERSION = "v1alpha1"
+API_VERSION = f"{GROUP}/{VERSION}"
 KIND = "FaunaCluster"
 
 CLUSTER = f"{GROUP}/cluster"

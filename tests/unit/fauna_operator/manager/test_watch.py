@@ -14,7 +14,7 @@ from aiohttp import web
 
 from fauna_operator.clients.kube import PATHS
 from fauna_operator.manager import watch
-from fauna_operator.manager.event_handler import WATCHED_KINDS, EventHandler
+from fauna_operator.manager.event_handler import WATCHED_CHILD_KINDS, WATCHED_KINDS, EventHandler
 from fauna_operator.manager.watch import WatchMonitor
 from fauna_operator.manager.watchdog import WATCH_TIMEOUT_S, Watchdog
 from fauna_operator.runtime.change_tracker import ChangeTracker
@@ -190,3 +190,34 @@ def test_events_are_handled_on_the_event_loop(
     asyncio.run(main())
 
     assert {threading.current_thread()} == set(threads)
+
+
+def test_each_handler_reports_the_kind_that_it_watches(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each object is named after its kind. A child without an owner label is ignored."""
+    reported: list[tuple[str, str]] = []
+    monkeypatch.setattr(
+        EventHandler,
+        "enqueue",
+        lambda _, kind, item, **__: reported.append((kind, item["metadata"]["name"])),
+    )
+
+    def item(name: str, labels: dict[str, str]) -> dict[str, Any]:
+        identity = {"namespace": NAMESPACE, "name": name, "uid": name, "resourceVersion": "7"}
+        return {"metadata": {**identity, "labels": labels}}
+
+    async def main() -> None:
+        async with watching(tmp_path) as (server, _, metrics):
+            for kind in WATCHED_KINDS:
+                base, plural = PATHS[kind]
+                items = [item(kind, {})]
+                if kind in WATCHED_CHILD_KINDS:
+                    items = [item(f"other-{kind}", {}), item(kind, {"fauna.dev/cluster": "orders"})]
+                server.items[f"{base}/namespaces/{NAMESPACE}/{plural}"] = items
+            await wait_until(lambda: len(metrics.stream_times) == len(STREAMS))
+            await wait_until(lambda: len(reported) >= len(WATCHED_KINDS))
+
+    asyncio.run(main())
+
+    assert sorted((kind, kind) for kind in WATCHED_KINDS) == sorted(reported)
