@@ -17,7 +17,6 @@ from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.cluster.observe.observe import observe
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.errors import OperatorError
-from fauna_operator.manager.leader_election import LeaseLost
 from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
@@ -158,7 +157,7 @@ def run_program(program: Coroutine[Any, Any, None]) -> None:
     failure: BaseException | None = None
     try:
         uvloop.run(program)
-    except* (LeaseLost, WatchStalled, OperatorError) as errors:
+    except* (WatchStalled, OperatorError) as errors:
         failure = errors
     while isinstance(failure, BaseExceptionGroup):
         failure = failure.exceptions[0]

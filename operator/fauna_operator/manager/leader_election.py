@@ -95,9 +95,7 @@ class Lease:
         )
 
     async def release(self) -> None:
-        """Release the Lease if this replica still holds it. Call only after all work has
-        stopped.
-        """
+        """Release the Lease if this replica still holds it. All work must have stopped."""
         try:
             lease = await self._kube.get("Lease", self._namespace, self._name)
             if lease and lease.get("spec", {}).get("holderIdentity") == self._identity:

@@ -1,5 +1,4 @@
-"""The ConfigMap `{cluster}-template`, which records the last good pod template and the hash of a
-failed one.
+"""The ConfigMap `{cluster}-template`, which records the last good and the failed pod template.
 
 It is owned by the FaunaCluster, so a recreated cluster starts without a history.
 

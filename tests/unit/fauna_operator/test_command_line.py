@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from fauna_operator import __main__ as program
-from fauna_operator.manager.leader_election import LeaseLost
+from fauna_operator.manager.watchdog import WatchStalled
 
 
 @pytest.mark.parametrize("text", ["", "a: [", "a: 1", "[]"])
@@ -48,17 +48,20 @@ def test_plan_outside_a_pod_suggests_kubeconfig_option(tmp_path: Path) -> None:
     assert "not running in a pod; use --kubeconfig" in result.output
 
 
-def test_lost_lease_is_reported_without_traceback(capsys: pytest.CaptureFixture[str]) -> None:
+def test_stalled_watch_is_reported_without_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     """The error is raised in a task group, so it arrives wrapped in an `ExceptionGroup`."""
 
-    async def hold() -> None:
-        raise LeaseLost("another operator holds the Lease")
+    async def watch() -> None:
+        raise WatchStalled("relist has had no response for 901 s")
 
     async def lead() -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(hold())
+            group.create_task(watch())
 
     with pytest.raises(SystemExit) as raised:
         program.run_program(lead())
 
-    assert (1, "another operator holds the Lease\n") == (raised.value.code, capsys.readouterr().err)
+    assert (1, "relist has had no response for 901 s\n") == (
+        raised.value.code,
+        capsys.readouterr().err,
+    )

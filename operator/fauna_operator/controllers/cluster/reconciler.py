@@ -94,6 +94,8 @@ class ClusterReconciler(Reconciler):
         self._events = EventRecorder()
         self._uid = ""
         self._hibernated = False
+        # The work queue's own counter is no substitute for these two, because it counts failures of
+        # every kind and any successful reconcile resets it.
         self._quota_retries = 0  # since a pod was last created
         self._failed_observations = 0  # in a row
 

@@ -55,44 +55,46 @@ CONTENTS_QUERY = """{
 
 
 class Observer:
-    """Observes one FaunaDatabase. `connection` is the one that the last observation used."""
+    """Observes one FaunaDatabase."""
 
     def __init__(self, kube: KubernetesReader, client: DatabaseClient) -> None:
         self._kube, self._client = kube, client
-        self.connection: Connection | None = None
         self._last_in_sync: tuple[str, SchemaDiff] | None = None  # with its timeline
 
-    async def observe(self, database: Database) -> Observation:
-        """Read the current state. Raises `OperatorError` if a request fails."""
-        self.connection = None
+    async def observe(self, database: Database) -> tuple[Observation, Connection | None]:
+        """Return the current state and the connection to the cluster, or None if it is unavailable.
+
+        Raises `OperatorError` if a request fails.
+        """
         observed = await self._secrets(database)
         name = database.spec.cluster_ref.name
         resource = await self._kube.get(names.KIND, database.namespace, name)
         if resource is None or "deletionTimestamp" in resource["metadata"]:
             missing = Blocked("ClusterNotFound", f"FaunaCluster {name} does not exist")
-            return msgspec.structs.replace(observed, unavailable=missing, is_managed=False)
+            return msgspec.structs.replace(observed, unavailable=missing, is_managed=False), None
         if database.deleting and await is_terminating(self._kube, database.namespace):
             ending = Blocked(
                 "ClusterNotFound", f"FaunaCluster {name} is deleted with its namespace"
             )
-            return msgspec.structs.replace(observed, unavailable=ending, is_managed=False)
+            return msgspec.structs.replace(observed, unavailable=ending, is_managed=False), None
         if duplicate := await self._duplicate(database):
-            return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False)
+            return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False), None
         cluster, status = Desired.from_resource(resource), resource.get("status") or {}
         connected = await self._connect(cluster)
         if isinstance(connected, Blocked):
-            return msgspec.structs.replace(observed, unavailable=connected)
-        self.connection, ca_pem = connected
-        scheme = "https" if self.connection.trusted_pem else "http"
+            return msgspec.structs.replace(observed, unavailable=connected), None
+        connection, ca_pem = connected
+        scheme = "https" if connection.trusted_pem else "http"
         endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
         address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
         timeline = f"{status.get('clusterID')}/{status.get('incarnation')}"
-        return msgspec.structs.replace(
+        observed = msgspec.structs.replace(
             observed,
             timeline=timeline,
             address={entry: value for entry, value in address.items() if value},
-            contents=await self._contents(self.connection, database, timeline),
+            contents=await self._contents(connection, database, timeline),
         )
+        return observed, connection
 
     async def _secrets(self, database: Database) -> Observation:
         selector = f"{names.DATABASE}={database.name},{names.MANAGED_BY}={names.OPERATOR}"

@@ -53,13 +53,13 @@ class DatabaseReconciler(Reconciler):
         if database.deleting and not database.has_finalizer:
             return None
         try:
-            observed = await self._observer.observe(database)
+            observed, connection = await self._observer.observe(database)
         except (Refused, Unreachable) as error:
-            observed = Observation(unavailable=Blocked("ReconcileFailed", str(error)))
+            failure = Blocked("ReconcileFailed", str(error))
+            observed, connection = Observation(unavailable=failure), None
         planned = plan(database, observed)
         writer = self._writer_for(resource)
         await self._update_status(writer, database, observed, planned)
-        connection = self._observer.connection
         actor = Actor(writer, self._client, connection, database, observed.address)
         for action in planned.actions:
             log.info("%s %s/%s: %s", KIND, *self._key, action)

@@ -72,5 +72,6 @@ def _parse_backup(item: Object) -> ScheduledBackup:
         verified_at=record.verified_at,
         deleting="deletionTimestamp" in metadata,
         progress=backup.progress,
+        reason=backup.reason,
         cluster_id=record.cluster_id,
     )

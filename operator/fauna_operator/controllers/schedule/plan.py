@@ -163,9 +163,7 @@ def _suspension(spec: ScheduleSpec, observed: Observation) -> str:
 def _due_run(
     schedule: Schedule, observed: Observation, cron: CronSchedule, *, due: float, due_count: int
 ) -> PlanResult:
-    """Create the backup that is due, after applying the concurrency policy and skipping older
-    runs.
-    """
+    """Create the backup that is due, after applying the concurrency policy and skipping runs."""
     active = [backup for backup in observed.backups if backup.active]
     if active and schedule.spec.concurrency_policy == "Forbid":
         return Blocked("Waiting", f"FaunaBackup {active[0].name} is still running")
@@ -237,7 +235,7 @@ def status(
         fields["nextScheduleTime"] = iso(upcoming)
     reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")
     held_up = [
-        backup for backup in backups if backup.active and backup.progress not in ("", backup.phase)
+        backup for backup in backups if backup.active and backup.reason not in ("", backup.phase)
     ]
     if held_up and reason in ("Scheduled", "Waiting"):
         message = f"FaunaBackup {held_up[0].name} is {held_up[0].progress}"

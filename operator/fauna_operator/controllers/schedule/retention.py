@@ -36,6 +36,7 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
     verified_at: str = ""
     deleting: bool = False
     progress: str = ""  # the phase, followed by what an unfinished backup is waiting for
+    reason: str = ""  # of the Ready condition; it equals the phase unless the backup is blocked
     cluster_id: str = ""  # "" until the backup has started
 
     @property
