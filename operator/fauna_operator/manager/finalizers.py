@@ -9,6 +9,7 @@ in the store.
 import logging
 
 from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.clients.lookups import is_terminating
 from fauna_operator.controllers.database import model as database
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import backups
@@ -36,8 +37,7 @@ async def remove_finalizers_in_terminating_namespaces(
                 if finalizer in item["metadata"].get("finalizers", ())
             ]
             for name in {item["metadata"]["namespace"] for item in items}:
-                found = await kube.get("Namespace", "", name)
-                if found is not None and "deletionTimestamp" in found["metadata"]:
+                if await is_terminating(kube, name):
                     for item in items:
                         if item["metadata"]["namespace"] == name:
                             await _remove_finalizer(ResourceWriter(kube, policy, item))
