@@ -14,15 +14,15 @@ import click
 
 from fauna_operator.model.objects import Manifest
 from fauna_plugin import lifecycle, manifests, output
-from fauna_plugin.console import console
-from fauna_plugin.exporting import export
-from fauna_plugin.importing import import_
+from fauna_plugin.client_commands.console import console
+from fauna_plugin.client_commands.exporting import export
+from fauna_plugin.client_commands.importing import import_
+from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.listing import backups
 from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 from fauna_plugin.report import report
 from fauna_plugin.root_secret import rotate_root_secret
-from fauna_plugin.shell import shell
 from fauna_plugin.stores import StoreOptions, store_options
 from fauna_plugin.waiting import wait_with_progress
 

@@ -552,7 +552,7 @@ def test_console_opens_its_address_and_reads_no_secret(
 
     opened: list[str] = []
     monkeypatch.setattr("webbrowser.open", interrupt)
-    monkeypatch.setattr("fauna_plugin.console._require_console", lambda *_: None)
+    monkeypatch.setattr("fauna_plugin.client_commands.console._require_console", lambda *_: None)
     put_cluster(plugin, tls={"mode": "Disabled"})
 
     result = plugin.run("console", "orders")

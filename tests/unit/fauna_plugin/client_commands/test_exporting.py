@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from fauna_plugin import exporting
 from fauna_plugin.__main__ import commands
+from fauna_plugin.client_commands import exporting
 from support.exporting import EngineHttp, documents, read_files
 from support.fql.engine_store import EngineStore
 from support.importing import InProcess

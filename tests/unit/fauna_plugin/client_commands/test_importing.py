@@ -7,8 +7,8 @@ import httpx
 import pytest
 from click.testing import CliRunner
 
-from fauna_plugin import importing
 from fauna_plugin.__main__ import commands
+from fauna_plugin.client_commands import importing
 from support.importing import ImportHarness, InProcess
 
 
