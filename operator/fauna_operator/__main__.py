@@ -22,10 +22,7 @@ from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.network_policy import (
-    OPERATOR_NAMESPACE,
-    network_policy_name,
-)
+from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, network_policy_name
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h

@@ -14,11 +14,7 @@ import aiohttp
 import kopf
 
 from fauna_operator.clients.kube import PATHS
-from fauna_operator.manager.event_handler import (
-    WATCHED_CHILD_KINDS,
-    WATCHED_KINDS,
-    EventHandler,
-)
+from fauna_operator.manager.event_handler import WATCHED_CHILD_KINDS, WATCHED_KINDS, EventHandler
 from fauna_operator.manager.handlers import REGISTRY
 from fauna_operator.manager.watchdog import Watchdog
 from fauna_operator.model.names import CLUSTER

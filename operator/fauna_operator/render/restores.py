@@ -17,11 +17,7 @@ from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR, member_resources
 from fauna_operator.render.stores import store_access
-from fauna_operator.render.workloads import (
-    PodSettings,
-    command_pod,
-    job,
-)
+from fauna_operator.render.workloads import PodSettings, command_pod, job
 
 # Exit codes that a retry cannot fix: invalid arguments (64) and corrupt backup data (78).
 PERMANENT_EXIT_CODES = (64, 78)

@@ -11,10 +11,7 @@ Merge patches and deletes need no check. They carry the UID of an object that wa
 import msgspec
 
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.errors import (
-    NameConflict,
-    NotAllowed,
-)
+from fauna_operator.errors import NameConflict, NotAllowed
 from fauna_operator.model import names
 from fauna_operator.model.desired import parse_spec
 from fauna_operator.model.objects import Object

@@ -4,10 +4,7 @@ import msgspec
 
 from fauna_operator.model import Job
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.backups import (
-    Record,
-    SourceCluster,
-)
+from fauna_operator.model.backups import Record, SourceCluster
 
 
 class Observation(msgspec.Struct, frozen=True):

@@ -14,9 +14,7 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.job.observe import observe_job
-from fauna_operator.controllers.job.outcome import (
-    external_failure,
-)
+from fauna_operator.controllers.job.outcome import external_failure
 from fauna_operator.model import Job, names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition

@@ -37,12 +37,7 @@ from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
-from fauna_operator.render.ownership import (
-    if_own,
-    is_owned_by,
-    is_part_of,
-    member_id,
-)
+from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of, member_id
 
 SLOW_QUERY_S = 1.0  # if querying the members takes longer, the leader is queried again
 

@@ -24,18 +24,10 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.certificates import CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready
-from fauna_operator.model.containers import (
-    container_spec,
-    container_status,
-    waiting_state,
-)
+from fauna_operator.model.containers import container_spec, container_status, waiting_state
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Object, secret_data
-from fauna_operator.model.root_secrets import (
-    RootSecret,
-    RootSecretState,
-    stored_root_secrets,
-)
+from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
 from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import is_part_of, member_id
 

@@ -7,7 +7,7 @@ A volume is one of three kinds:
   can simply start again. Adoption only changes the UID in the annotation.
 - *A copy*: its PVC does not have the UID that the operator recorded on it. It may be older than
   the promises its member made, and the original may still be running. A Job reads each copy
-  offline, and the most complete one starts a new incarnation as in `recovery.py`.
+  offline, and the most complete one starts a new incarnation as in `restore/`.
 
 Invariants:
 - No identity is generated and no backup is restored while a retained volume or a copy is in use.

@@ -11,12 +11,7 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.dates import iso
 from fauna_operator.model.names import QUARANTINED
-from fauna_operator.model.restores import (
-    FAILED,
-    DataLoss,
-    RestoreRequest,
-    updated_restore_status,
-)
+from fauna_operator.model.restores import FAILED, DataLoss, RestoreRequest, updated_restore_status
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
 # docs/internals/safety.md).
