@@ -162,7 +162,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     last: int = 0  # index of the last log entry
     last_term: int = 0
     leader: Peer | None = None  # the leader that this member follows
-    leader_silent_ms: int | None = None  # time since contact with a leader; None if not reported
+    leader_silent_ms: int | None = None  # time since contact with a leader; None in state "waiting"
     ts_ceiling: int = 0  # upper bound of the timestamps issued, in microseconds
     open: bool = False  # whether the cluster accepts client writes
     writes: str | None = None  # as in `Disk`, for the whole cluster; None except on the leader
@@ -172,8 +172,8 @@ class MemberResponse(msgspec.Struct, frozen=True):
     certificates: LoadedCertificates | None = None
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
-    drain: str | None = None  # "serving", "draining" or "drained"; None if it does not drain
-    root_secrets: LoadedRootSecrets | None = None  # None if it does not mount the operator's copy
+    drain: str | None = None  # "serving", "draining" or "drained"; None without a shutdown delay
+    root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
 
 
 class Watermark(msgspec.Struct, frozen=True, rename="camel"):

@@ -12,7 +12,6 @@ from fauna_operator.model.objects import Object, secret_data
 CHARACTERS_MIN, CHARACTERS_MAX, DISTINCT_MIN = 16, 1024, 6
 PREVIOUS_MAX = 7  # members accept eight secrets
 ENTRY = "root-secrets.json"  # the key in the operator's Secret
-CURRENT_ENTRY = "secret"  # the current secret alone, for images that cannot rotate it
 
 
 class RootSecret(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -10,7 +10,7 @@ from fauna_operator.model import ClusterIdentity, Desired, Spec, names
 from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.model.objects import Manifest
-from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
+from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template
 from fauna_operator.render.security import container_security_context, pod_security_context
 
@@ -145,7 +145,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         "--member-id": str(member_id),
         "--name": desired.host(member_id),
         "--tls-dir": TLS_DIR,
-        "--root-secret-file": f"{ROOT_KEY_DIR}/{CURRENT_ENTRY}",
+        "--root-secret-file": f"{ROOT_KEY_DIR}/{ENTRY}",
         "--api-listen": f":{names.CLIENT_PORT}",
         "--admin-listen": f":{names.ADMIN_PORT}",
         "--peer-listen": f":{names.PEER_PORT}",
@@ -165,11 +165,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(f"--cors-origin={origin}" for origin in desired.spec.server.cors_origins),
             *(() if desired.spec.server.console else ("--no-console",)),
         ],
-        "env": [
-            {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
-            # Not a flag, because an image from before root secret rotation would reject that.
-            {"name": "FAUNADB_ROOT_SECRET_SET_FILE", "value": f"{ROOT_KEY_DIR}/{ENTRY}"},
-        ],
+        "env": [{"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}],
         "ports": [
             {"name": "client", "containerPort": names.CLIENT_PORT},
             {"name": "admin", "containerPort": names.ADMIN_PORT},
@@ -230,7 +226,7 @@ def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
             "name": "root",
             "secret": {
                 "secretName": desired.member_auth_secret,
-                "items": [{"key": key, "path": key} for key in (CURRENT_ENTRY, ENTRY)],
+                "items": [{"key": ENTRY, "path": ENTRY}],
                 "defaultMode": 0o440,
             },
         },

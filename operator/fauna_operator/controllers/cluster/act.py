@@ -47,7 +47,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Manifest, Object, secret_data
-from fauna_operator.model.root_secrets import CURRENT_ENTRY, ENTRY
+from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -231,8 +231,7 @@ class Actor:
                 raise result
 
     async def _store_root_secrets(self, action: StoreRootSecrets) -> None:
-        document, current = msgspec.json.encode(action.secrets), action.secrets.current.encode()
-        manifest = self._secret(action.name, {ENTRY: document, CURRENT_ENTRY: current})
+        manifest = self._secret(action.name, {ENTRY: msgspec.json.encode(action.secrets)})
         if action.resource_version:
             manifest["metadata"]["resourceVersion"] = action.resource_version
             await self.writer.apply(manifest)

@@ -9,7 +9,7 @@ from fauna_operator.render import member_pod, member_pvc, services, template_has
 from fauna_operator.render.network import disruption_budget
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "5f4a233584bf"
+GOLDEN = "5aa5e20d1b39"
 
 
 def desired(**spec: Any) -> Desired:
@@ -92,7 +92,7 @@ def test_member_command_line() -> None:
         "--member-id=7",
         "--name=orders-7.orders-members.shop.svc",
         "--tls-dir=/etc/faunadb/tls",
-        "--root-secret-file=/etc/faunadb/root/secret",
+        "--root-secret-file=/etc/faunadb/root/root-secrets.json",
     ] == container["args"][1:8]
 
 
