@@ -5,7 +5,7 @@ is owned by its FaunaBackup and is deleted with it. Exit code 64 means invalid a
 fails the Job without a retry.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from fauna_operator.model import Desired, names
@@ -19,7 +19,6 @@ from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
     BACKOFF_LIMIT,
-    SCHEDULING_FIELDS,
     PodSettings,
     command_pod,
     job,
@@ -88,9 +87,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     settings = _recorded_settings(record)._replace(
         node_selector=cluster.node_selector, tolerations=cluster.tolerations
     )
-    pod = _store_pod(
-        settings, _recorded_storage(record), args, volumes, mounts, keep_empty=SCHEDULING_FIELDS
-    )
+    pod = _store_pod(settings, _recorded_storage(record), args, volumes, mounts)
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
     assert record.started_at, "set by plan.record_start"
     return _job(
@@ -158,7 +155,6 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         [{"name": "tls", "secret": tls}],
         [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
         kind="archive",
-        keep_empty=SCHEDULING_FIELDS,
     )
     pod["restartPolicy"] = "Always"
     (container,) = pod["containers"]
@@ -253,7 +249,6 @@ def _store_pod(
     mounts: list[Manifest],
     *,
     kind: str = "backup",
-    keep_empty: Collection[str] = (),
 ) -> Manifest:
     """Return the `spec` of a pod that writes to `storage`."""
     access = store_access(storage.as_dict, writes=True)
@@ -264,5 +259,4 @@ def _store_pod(
         volumes=[*volumes, *access.volumes, {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}}],
         mounts=[*mounts, *access.mounts, {"name": "tmp", "mountPath": "/tmp"}],  # noqa: S108
         grace_s=GRACE_S,
-        keep_empty=keep_empty,
     )

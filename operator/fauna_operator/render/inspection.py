@@ -5,7 +5,6 @@ from fauna_operator.model.objects import Manifest
 from fauna_operator.render.customize import pod_template
 from fauna_operator.render.pods import DATA_DIR, member_resources
 from fauna_operator.render.workloads import (
-    OPTIONAL_FIELDS,
     PodSettings,
     command_pod,
     job,
@@ -24,7 +23,6 @@ def inspection_job(desired: Desired, pvc: Pvc) -> Manifest:
         resources=member_resources(desired.spec),
         volumes=[{"name": "data", "persistentVolumeClaim": claim}],
         mounts=[{"name": "data", "mountPath": DATA_DIR, "readOnly": True}],
-        keep_empty=OPTIONAL_FIELDS,
     )
     metadata = {
         "name": names.inspection_job(desired, pvc.uid),

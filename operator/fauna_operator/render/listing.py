@@ -12,7 +12,6 @@ from fauna_operator.render.customize import customize, is_customized, pod_templa
 from fauna_operator.render.pods import job_resources
 from fauna_operator.render.stores import store_access
 from fauna_operator.render.workloads import (
-    OPTIONAL_FIELDS,
     PodSettings,
     command_pod,
 )
@@ -33,7 +32,6 @@ def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifes
         volumes=access.volumes,
         mounts=access.mounts,
         grace_s=1,
-        keep_empty=OPTIONAL_FIELDS,
     )
     pod = {
         "apiVersion": "v1",

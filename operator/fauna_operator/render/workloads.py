@@ -3,11 +3,11 @@
 These pods are unprivileged and have no service account token. The last line of their output
 becomes the termination message, from which `controllers/job/observe.py` reads the result.
 
-Note: the template hash of a workload is a digest of its pod, so it depends on the order of the
-volumes and on whether an empty field is present. A golden test pins every manifest.
+Note: the template hash of a workload is a digest of its pod, so it depends even on the order of the
+volumes. A golden test pins every manifest.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fauna_operator.model import Spec
@@ -17,8 +17,6 @@ from fauna_operator.render.customize import customize_workload
 from fauna_operator.render.security import container_security_context, pod_security_context
 
 BACKOFF_LIMIT = 3
-SCHEDULING_FIELDS = ("nodeSelector", "tolerations")
-OPTIONAL_FIELDS = ("imagePullSecrets", *SCHEDULING_FIELDS)
 
 
 class PodSettings(NamedTuple):
@@ -51,12 +49,10 @@ def command_pod(
     volumes: Sequence[Manifest],
     mounts: Sequence[Manifest],
     grace_s: int | None = None,
-    keep_empty: Collection[str] = (),
 ) -> Manifest:
     """Return the `spec` of a pod that runs `faunadb ARGS` once.
 
-    A `grace_s` of None selects the default of Kubernetes. `keep_empty` names the `OPTIONAL_FIELDS`
-    that are present even if they are empty.
+    A `grace_s` of None selects the default of Kubernetes.
     """
     container = {
         "name": CONTAINER,
@@ -80,7 +76,7 @@ def command_pod(
         "securityContext": pod_security_context(),
         "containers": [container],
         "volumes": list(volumes),
-        **{field: value for field, value in optional.items() if value or field in keep_empty},
+        **{field: value for field, value in optional.items() if value},
     }
     if grace_s is not None:
         spec["terminationGracePeriodSeconds"] = grace_s

@@ -1,11 +1,11 @@
-encrypted: {archive: d1196eb5fbe8, backup: 9d4b930a6406, delete: f3b94f3de286, inspect: 02603dc3c9c5,
-  listing: 02db519f932a, restore: 6c099883af5e, validate: 5af24ea3bf56}
+encrypted: {archive: 4f9bfefafe9c, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
+  listing: 8efb164c953b, restore: 6c099883af5e, validate: 5af24ea3bf56}
 minimal:
   archive:
     apiVersion: apps/v1
     kind: Deployment
     metadata:
-      annotations: {fauna.dev/template-hash: 83edd91ce610}
+      annotations: {fauna.dev/template-hash: bf83f40f43f4}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
       name: orders-archive
       namespace: default
@@ -48,7 +48,6 @@ minimal:
             - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
             - {mountPath: /tmp, name: tmp}
           enableServiceLinks: false
-          nodeSelector: {}
           restartPolicy: Always
           securityContext:
             fsGroup: 65532
@@ -58,7 +57,6 @@ minimal:
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
           terminationGracePeriodSeconds: 10
-          tolerations: []
           volumes:
           - name: tls
             secret: {defaultMode: 288, secretName: orders-backup-tls}
@@ -70,7 +68,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/template-hash: dee2d146b929}
+      annotations: {fauna.dev/template-hash: 52d266d9dcd2}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/backup: one, fauna.dev/cluster: orders,
         fauna.dev/component: backup}
       name: one-backup
@@ -133,7 +131,6 @@ minimal:
             - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
             - {mountPath: /tmp, name: tmp}
           enableServiceLinks: false
-          nodeSelector: {}
           restartPolicy: Never
           securityContext:
             fsGroup: 65532
@@ -143,7 +140,6 @@ minimal:
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
           terminationGracePeriodSeconds: 10
-          tolerations: []
           volumes:
           - name: tls
             secret: {defaultMode: 288, secretName: orders-backup-tls}
@@ -223,7 +219,7 @@ minimal:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: 5369750d89b7}
+      annotations: {fauna.dev/pvc-uid: pvc, fauna.dev/template-hash: f88c1348fb32}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: inspect}
       name: orders-inspect-48c268cd
       namespace: default
@@ -253,8 +249,6 @@ minimal:
             volumeMounts:
             - {mountPath: /var/lib/faunadb, name: data, readOnly: true}
           enableServiceLinks: false
-          imagePullSecrets: []
-          nodeSelector: {}
           restartPolicy: Never
           securityContext:
             fsGroup: 65532
@@ -263,7 +257,6 @@ minimal:
             runAsNonRoot: true
             runAsUser: 65532
             seccompProfile: {type: RuntimeDefault}
-          tolerations: []
           volumes:
           - name: data
             persistentVolumeClaim: {claimName: data-orders-1, readOnly: false}
@@ -294,15 +287,12 @@ minimal:
         volumeMounts:
         - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
       enableServiceLinks: false
-      imagePullSecrets: []
-      nodeSelector: {}
       restartPolicy: Never
       securityContext:
         fsGroupChangePolicy: OnRootMismatch
         runAsNonRoot: true
         seccompProfile: {type: RuntimeDefault}
       terminationGracePeriodSeconds: 1
-      tolerations: []
       volumes:
       - name: store
         secret: {defaultMode: 292, secretName: s3}
@@ -423,7 +413,7 @@ minimal:
             name: tmp
 scheduled: {archive: 25610ef2f38d, backup: 5ae000600067, delete: 8e6bee18db38, inspect: de83a2c52c48,
   listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
-templated: {archive: 0d96289d9617, backup: 47a8b72c9839, delete: c27139f37a51, inspect: b4976f7fbbb8,
-  listing: 41295feeac66, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
-volume: {archive: 5575bf8498e6, backup: eef0017b2eb4, delete: c7211bf853a6, inspect: 02603dc3c9c5, listing: aab2689a7652,
+templated: {archive: 6d5f391218a4, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
+  listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
+volume: {archive: 1dafc6fe5b43, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
   restore: 8cb2f40c942c, validate: 0e385b57e40c}
