@@ -294,7 +294,7 @@ def _check_result(view: View, job: Job) -> PersistRecord:
     verified = str(result.get("verified", "none")).capitalize()
     if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
         return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
-    documents, stored = result.get("documents", 0), int(result.get("stored_bytes", 0))
+    stored = int(result.get("stored_bytes", 0))
     # The data of an earlier resource with this name keeps its time, and never passes as recent.
     created = epoch(result["created"]) if "created" in result else view.now
     existed = created < epoch(record.started_at) - CLOCK_SKEW_S_MAX
@@ -312,7 +312,7 @@ def _check_result(view: View, job: Job) -> PersistRecord:
         stored_bytes=stored,
         size=format_size(stored),
         parts=int(result.get("parts", 0)),
-        document_count=sum(documents.values()) if isinstance(documents, dict) else documents,
+        document_count=int(result.get("documents", 0)),
         state_hash=str(result.get("state_hash", "")),
         manifest_sha256=str(result.get("manifest_sha256", "")),
         verified=verified,

@@ -303,7 +303,7 @@ def _admin_request(action: AdminAction) -> tuple[str, Object]:
                 "incarnation": expected.incarnation,
                 "term": expected.term,
                 "index": expected.index,
-                **({"salt": expected.salt} if expected.salt else {}),
+                "salt": expected.salt,
             }
             member: Manifest = {"id": action.member_id}
             if action.host:
