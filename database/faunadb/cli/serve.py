@@ -122,15 +122,8 @@ JWKS_ALLOW_OPTION = click.option(
     required=True,
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="File that contains the root secret, of at least 16 characters. It must be the same "
-    "on all members. It is reloaded every second. During a rotation, put one secret on each line.",
-)
-@click.option(
-    "--root-secret-set-file",
-    envvar="FAUNADB_ROOT_SECRET_SET_FILE",
-    show_envvar=True,
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="JSON file with root secrets and their expiry times, as the operator writes it. It is "
-    "used in place of --root-secret-file.",
+    "on all members. It is reloaded every second. During a rotation, put one secret on each line. "
+    "The operator writes a JSON file with expiry times instead.",
 )
 @CORS_ORIGIN_OPTION
 @NO_CONSOLE_OPTION
@@ -300,7 +293,7 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         incarnation=options["incarnation"],
         member_id=MemberId(options["member_id"]),
         name=options["name"],
-        root_secret_file=options["root_secret_set_file"] or options["root_secret_file"],
+        root_secret_file=options["root_secret_file"],
         client_listen=options["api_listen"],
         admin_listen=options["admin_listen"],
         peer_listen=options["peer_listen"],
