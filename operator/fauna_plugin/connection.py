@@ -6,7 +6,7 @@ from functools import partial
 
 import click
 
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Object
 from fauna_plugin.kubectl import Kubectl
 from fauna_plugin.lifecycle import CLUSTER, require_awake
 from fauna_plugin.member_client import client_port_context
@@ -16,7 +16,7 @@ from faunadb.cli.connection import Connection
 
 
 @contextmanager
-def forward_client_port(kubectl: Kubectl, cluster: Manifest, port: int = 0) -> Iterator[str]:
+def forward_client_port(kubectl: Kubectl, cluster: Object, port: int = 0) -> Iterator[str]:
     """Yield the URL of a local port that leads to the client API. A `port` of 0 is a free one."""
     require_awake(cluster)
     name, tls = cluster["metadata"]["name"], client_port_context(kubectl, cluster)

@@ -6,12 +6,12 @@ the status. Interrupting it does not cancel the operation.
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import click
 
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.waiting import wait_with_progress
@@ -45,7 +45,7 @@ def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     _follow(kubectl, name, lambda cluster: not _hibernates(cluster), no_wait=no_wait)
 
 
-def _hibernates(cluster: Manifest) -> bool:
+def _hibernates(cluster: Object) -> bool:
     return bool(cluster["spec"].get("hibernated"))
 
 
@@ -62,7 +62,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     require_awake(get_unpaused(kubectl, name))
     request = _now()
 
-    def is_requested(cluster: Manifest) -> bool:
+    def is_requested(cluster: Object) -> bool:
         recorded = (cluster.get("status") or {}).get("restartedAt", "")
         return bool(cluster["spec"].get("restartedAt", recorded) >= request)
 
@@ -108,7 +108,7 @@ def _now() -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
-def rotation_progress(cluster: Manifest, request: str) -> tuple[str, bool]:
+def rotation_progress(cluster: Object, request: str) -> tuple[str, bool]:
     """Return a description of the requested CA rotation, and whether to stop waiting."""
     tls = (cluster.get("status") or {}).get("tls", {})
     rotation = tls.get("rotation")
@@ -148,14 +148,14 @@ def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
         patch = [{"op": "add", "path": f"/spec/replaceMembers{path}", "value": value}]
         kubectl.text("patch", CLUSTER, name, "--type=json", "-p", json.dumps(patch))
 
-    def is_requested(cluster: Manifest) -> bool:
+    def is_requested(cluster: Object) -> bool:
         is_gone = f"{name}-{member_id}" not in _member_names(cluster)
         return is_gone or member_id in cluster["spec"].get("replaceMembers", ())
 
     _follow(kubectl, name, is_requested, no_wait=no_wait)
 
 
-def _member_names(cluster: Manifest) -> list[str]:
+def _member_names(cluster: Object) -> list[str]:
     return [each["name"] for each in (cluster.get("status") or {}).get("members", ())]
 
 
@@ -179,7 +179,7 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
         click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
     _set_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
 
-    def is_requested(cluster: Manifest) -> bool:
+    def is_requested(cluster: Object) -> bool:
         return bool(cluster["spec"]["storage"].get("storageClassName") == storage_class)
 
     _follow(kubectl, name, is_requested, no_wait=no_wait)
@@ -260,14 +260,14 @@ COMMANDS = (
 )
 
 
-def require_awake(cluster: Manifest) -> None:
+def require_awake(cluster: Object) -> None:
     """Raise `Refused` if the cluster's spec says that it is hibernated."""
     if cluster["spec"].get("hibernated"):
         name = cluster["metadata"]["name"]
         raise Refused(f"{name} is hibernated; first run kubectl fauna resume {name}")
 
 
-def get_unpaused(kubectl: Kubectl, name: str) -> Manifest:
+def get_unpaused(kubectl: Kubectl, name: str) -> Object:
     """Return the cluster. Raises `Refused` if the operator would ignore a change to it."""
     cluster = kubectl.get(CLUSTER, name)
     if cluster["spec"].get("paused"):
@@ -282,7 +282,7 @@ def _member_id(name: str, member: str) -> int:
     return int(text)
 
 
-def _require_quorum_without(cluster: Manifest, pods: list[Manifest], member: str) -> None:
+def _require_quorum_without(cluster: Object, pods: Sequence[Object], member: str) -> None:
     status, name = cluster.get("status") or {}, cluster["metadata"]["name"]
     voters = {m["name"] for m in status.get("members", ()) if m.get("role") in ("Leader", "Voter")}
     ready = {pod["metadata"]["name"] for pod in pods if output.is_serving(pod)}
@@ -295,15 +295,15 @@ def _require_quorum_without(cluster: Manifest, pods: list[Manifest], member: str
         )
 
 
-def _set_spec(kubectl: Kubectl, name: str, fields: Manifest) -> None:
+def _set_spec(kubectl: Kubectl, name: str, fields: Object) -> None:
     kubectl.text("patch", CLUSTER, name, "--type=merge", "-p", json.dumps({"spec": fields}))
 
 
 def _follow(
     kubectl: Kubectl,
     name: str,
-    is_requested: Callable[[Manifest], bool],
-    is_done: Callable[[Manifest], bool] = output.is_ready,
+    is_requested: Callable[[Object], bool],
+    is_done: Callable[[Object], bool] = output.is_ready,
     *,
     no_wait: bool,
 ) -> None:

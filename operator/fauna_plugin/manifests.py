@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Manifest, Object
 
 API_VERSION = "fauna.dev/v1alpha1"
 TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
@@ -70,7 +70,7 @@ class RestoreSource:
 
 
 def restore_in_place(
-    name: str, source: Manifest, cluster: Manifest, *, accepted: bool, safety_backup: bool
+    name: str, source: Manifest, cluster: Object, *, accepted: bool, safety_backup: bool
 ) -> Manifest:
     """Return an in-place FaunaRestore. It is a dry run unless the data loss is `accepted`."""
     metadata = cluster["metadata"]
@@ -89,7 +89,7 @@ def restore_to_new(name: str, source: Manifest, cluster: str, spec: Manifest) ->
     return _resource("FaunaRestore", name, {"source": source, "target": target})
 
 
-def copied_spec(cluster: Manifest) -> Manifest:
+def copied_spec(cluster: Object) -> Manifest:
     """Return the part of a FaunaCluster's spec that a new cluster inherits."""
     spec = {key: value for key, value in cluster["spec"].items() if key not in NOT_COPIED}
     if size := (cluster.get("status") or {}).get("volumeSize"):  # includes automatic growth

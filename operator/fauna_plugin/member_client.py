@@ -12,20 +12,20 @@ from typing import Any
 
 import httpx
 
-from fauna_operator.model.objects import Manifest, secret_data
+from fauna_operator.model.objects import Object, secret_data
 from fauna_plugin.kubectl import Kubectl, Refused
 
 CLIENT_PORT, ADMIN_PORT = 8443, 8444
 TIMEOUT_S = 60.0
 
 
-def client_port_context(kubectl: Kubectl, cluster: Manifest) -> ssl.SSLContext | None:
+def client_port_context(kubectl: Kubectl, cluster: Object) -> ssl.SSLContext | None:
     """Return the context that verifies a member's client port, or None if TLS is disabled."""
     certificate = _server_certificate(kubectl, cluster)
     return _pinned_context(certificate) if certificate else None
 
 
-def _server_certificate(kubectl: Kubectl, cluster: Manifest) -> str:
+def _server_certificate(kubectl: Kubectl, cluster: Object) -> str:
     """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})
     match tls.get("mode", "SelfSigned"):
@@ -37,13 +37,13 @@ def _server_certificate(kubectl: Kubectl, cluster: Manifest) -> str:
     return ""
 
 
-def transfer_leadership(kubectl: Kubectl, cluster: Manifest, leader: str, to: int) -> str:
+def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
     """Transfer leadership from the pod `leader` to member ID `to`. Return the new leader's name."""
     body = _post_admin(kubectl, cluster, leader, "/cluster/transfer", {"to": to}, member_id=to)
     return str(body["leader"]["name"]).partition(".")[0]
 
 
-def confirm_clocks(kubectl: Kubectl, cluster: Manifest, leader: str) -> dict[str, Any]:
+def confirm_clocks(kubectl: Kubectl, cluster: Object, leader: str) -> dict[str, Any]:
     """Make cluster time follow the wall clocks. Return the clock report of the pod `leader`."""
     member_id = int(leader.rpartition("-")[2])
     body = _post_admin(kubectl, cluster, leader, "/cluster/confirm-clock", {}, member_id=member_id)
@@ -52,10 +52,10 @@ def confirm_clocks(kubectl: Kubectl, cluster: Manifest, leader: str) -> dict[str
 
 def _post_admin(
     kubectl: Kubectl,
-    cluster: Manifest,
+    cluster: Object,
     leader: str,
     path: str,
-    request: Manifest,
+    request: Object,
     *,
     member_id: int,
 ) -> Any:
@@ -89,7 +89,7 @@ def _pinned_context(certificate: str) -> ssl.SSLContext:
     return context
 
 
-def _admin_context(secret: Manifest) -> ssl.SSLContext:
+def _admin_context(secret: Object) -> ssl.SSLContext:
     data = secret_data(secret)
     context = ssl.create_default_context(cadata=data["ca.crt"].decode())
     with tempfile.TemporaryDirectory() as directory:  # `ssl` can load keys only from files

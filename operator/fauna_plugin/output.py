@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Object
 
 HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "Available": "True",
@@ -23,7 +23,7 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
 TERMINAL_PHASES = ("Completed", "Failed")
 
 
-def cluster_lines(cluster: Manifest, backups: Sequence[Manifest]) -> Iterator[str]:
+def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
     """Yield the lines of `kubectl fauna status` for one cluster."""
     metadata, spec, status = cluster["metadata"], cluster["spec"], cluster.get("status") or {}
     ready, desired = status.get("readyReplicas", 0), spec.get("replicas", 3)
@@ -57,19 +57,19 @@ def cluster_lines(cluster: Manifest, backups: Sequence[Manifest]) -> Iterator[st
     yield from _block("Backups", _backups(metadata["name"], backups))
 
 
-def is_available(cluster: Manifest) -> bool:
+def is_available(cluster: Object) -> bool:
     """Return whether the cluster accepts writes. It does not during a leader election."""
     has_leader = (cluster.get("status") or {}).get("leader") != ""
     return has_leader and _condition(cluster, "Available").get("status") == "True"
 
 
-def is_short_of_space(cluster: Manifest) -> bool:
+def is_short_of_space(cluster: Object) -> bool:
     """Return whether the volume of any member is full or nearly full."""
     members = (cluster.get("status") or {}).get("members", ())
     return any(each.get("volumeState") in ("NearlyFull", "Full") for each in members)
 
 
-def stale_status_warning(cluster: Manifest, pods: Iterable[Manifest]) -> str:
+def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
     """Return a warning if the status reports a quorum that the member `pods` rule out, or "".
 
     The status lags by a few seconds, and does not change at all while the operator is down.
@@ -84,35 +84,35 @@ def stale_status_warning(cluster: Manifest, pods: Iterable[Manifest]) -> str:
     )
 
 
-def is_ready(cluster: Manifest) -> bool:
+def is_ready(cluster: Object) -> bool:
     """Return whether the cluster is Ready for the current generation of its spec."""
     return _current_condition(cluster, "Ready").get("status") == "True"
 
 
-def is_hibernated(cluster: Manifest) -> bool:
+def is_hibernated(cluster: Object) -> bool:
     """Return whether all members have stopped as the current generation of the spec requires."""
     return _current_condition(cluster, "Hibernated").get("status") == "True"
 
 
-def is_ready_or_hibernated(cluster: Manifest) -> bool:
+def is_ready_or_hibernated(cluster: Object) -> bool:
     """Return whether the cluster has reached the state that its spec describes."""
     return is_ready(cluster) or is_hibernated(cluster)
 
 
-def has_stopped(cluster: Manifest) -> bool:
+def has_stopped(cluster: Object) -> bool:
     """Return whether the operator makes no further progress until the spec changes."""
     reason = _current_condition(cluster, "Ready").get("reason")
     is_idle = _condition(cluster, "Progressing").get("status") != "True"
     return is_idle and reason in ("Hibernated", "Paused", "RolloutStuck")
 
 
-def is_serving(pod: Manifest) -> bool:
+def is_serving(pod: Object) -> bool:
     """Return whether a pod is Ready and is not terminating."""
     is_terminating = "deletionTimestamp" in pod["metadata"]
     return not is_terminating and _condition(pod, "Ready").get("status") == "True"
 
 
-def progress(resource: Manifest) -> str:
+def progress(resource: Object) -> str:
     """Return a one-line progress summary of a cluster, backup or restore."""
     status = resource.get("status") or {}
     if resource["kind"] == "FaunaCluster":
@@ -137,7 +137,7 @@ def progress(resource: Manifest) -> str:
     return ", ".join(parts)
 
 
-def restore_point_lines(resource: Manifest) -> Iterator[str]:
+def restore_point_lines(resource: Object) -> Iterator[str]:
     """Yield the point that a FaunaRestore selected, and the warnings not in its message."""
     status = resource.get("status") or {}
     if status.get("restoredTime") and (source := status.get("source")):
@@ -150,17 +150,17 @@ def restore_point_lines(resource: Manifest) -> Iterator[str]:
             yield f"warning: {warning}"
 
 
-def has_ended(resource: Manifest) -> bool:
+def has_ended(resource: Object) -> bool:
     """Return whether a backup or restore has completed or failed."""
     return (resource.get("status") or {}).get("phase") in TERMINAL_PHASES
 
 
-def has_failed(resource: Manifest) -> bool:
+def has_failed(resource: Object) -> bool:
     """Return whether a backup or restore has failed."""
     return (resource.get("status") or {}).get("phase") == "Failed"
 
 
-def _members(members: Iterable[Manifest]) -> list[str]:
+def _members(members: Iterable[Object]) -> list[str]:
     rows = [("MEMBER", "ROLE", "STATE", "READY", "NODE", "VERSION")]
     rows += [
         (
@@ -176,7 +176,7 @@ def _members(members: Iterable[Manifest]) -> list[str]:
     return _table(rows)
 
 
-def _problems(conditions: Iterable[Manifest]) -> list[str]:
+def _problems(conditions: Iterable[Object]) -> list[str]:
     return [
         f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
         for each in conditions
@@ -185,7 +185,7 @@ def _problems(conditions: Iterable[Manifest]) -> list[str]:
     ]
 
 
-def _ca_rotation(rotation: Manifest) -> list[str]:
+def _ca_rotation(rotation: Object) -> list[str]:
     phase, details = rotation["phase"], []
     if waiting := rotation.get("waitingFor"):
         details.append(f"waiting for {', '.join(waiting)}")
@@ -194,7 +194,7 @@ def _ca_rotation(rotation: Manifest) -> list[str]:
     return [f"{phase}: {detail}" for detail in details] or [phase]
 
 
-def _backups(name: str, backups: Sequence[Manifest]) -> list[str]:
+def _backups(name: str, backups: Sequence[Object]) -> list[str]:
     cluster_backups = [each for each in backups if each["spec"]["clusterRef"]["name"] == name]
     if not cluster_backups:
         return []
@@ -224,13 +224,13 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     ]
 
 
-def _current_condition(resource: Manifest, kind: str) -> Manifest:
+def _current_condition(resource: Object, kind: str) -> Object:
     """Return a condition, or {} if it describes an earlier generation of the spec."""
     found = _condition(resource, kind)
     is_current = found.get("observedGeneration") == resource["metadata"].get("generation")
     return found if is_current else {}
 
 
-def _condition(resource: Manifest, kind: str) -> Manifest:
+def _condition(resource: Object, kind: str) -> Object:
     conditions = (resource.get("status") or {}).get("conditions", ())
     return next((each for each in conditions if each["type"] == kind), {})

@@ -9,7 +9,7 @@ from typing import TextIO
 import click
 
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Object
 from fauna_operator.model.root_secrets import ENTRY, RootSecretSet, defect, parse_root_secrets
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.lifecycle import CLUSTER, get_unpaused
@@ -19,7 +19,7 @@ SECRET_BYTES = 32
 CHANGED = "fauna.dev/root-secret-version"  # changing this annotation wakes the operator
 
 
-def root_secret(kubectl: Kubectl, cluster: Manifest) -> str:
+def root_secret(kubectl: Kubectl, cluster: Object) -> str:
     """Return the root secret that is in force. Raises `Refused` if it cannot be read.
 
     That is the value in the root Secret, unless the operator has rejected it.
@@ -35,7 +35,7 @@ def root_secret(kubectl: Kubectl, cluster: Manifest) -> str:
     return b64decode(data[key]).decode().strip()
 
 
-def root_secret_command(kubectl: Kubectl, cluster: Manifest) -> str:
+def root_secret_command(kubectl: Kubectl, cluster: Object) -> str:
     """Return a shell command with which the user can print the value of the root Secret."""
     name, key = _source(cluster)
     template = f'go-template={{{{index .data "{key}" | base64decode | println}}}}'
@@ -81,7 +81,7 @@ def rotate_root_secret(
     if no_wait:
         return
 
-    def is_loaded(current: Manifest) -> bool:
+    def is_loaded(current: Object) -> bool:
         stored, status = _stored(kubectl, current), current.get("status") or {}
         in_source = (kubectl.get("secret", source).get("data") or {}).get(key, "")
         if b64decode(in_source) != value.encode():
@@ -96,19 +96,19 @@ def rotate_root_secret(
     )
 
 
-def _progress(cluster: Manifest) -> str:
+def _progress(cluster: Object) -> str:
     condition = find_condition(cluster.get("status") or {}, "RootSecretReady", "False")
     return str(condition.get("message", "waiting for the operator"))
 
 
-def _source(cluster: Manifest) -> tuple[str, str]:
+def _source(cluster: Object) -> tuple[str, str]:
     """Return the name and the key of the Secret that the spec selects."""
     reference = cluster["spec"].get("auth", {}).get("rootSecret", {})
     name = reference.get("name") or f"{cluster['metadata']['name']}-root"
     return name, reference.get("key", "secret")
 
 
-def _stored(kubectl: Kubectl, cluster: Manifest) -> RootSecretSet | None:
+def _stored(kubectl: Kubectl, cluster: Object) -> RootSecretSet | None:
     """Return the root secrets that the operator has stored for the members, if any."""
     try:
         copy = kubectl.get("secret", f"{cluster['metadata']['name']}-member-auth")
@@ -117,8 +117,8 @@ def _stored(kubectl: Kubectl, cluster: Manifest) -> RootSecretSet | None:
     return parse_root_secrets(b64decode((copy.get("data") or {}).get(ENTRY, "")))
 
 
-def _patch(kubectl: Kubectl, kind: str, name: str, patch: Manifest) -> Manifest:
+def _patch(kubectl: Kubectl, kind: str, name: str, patch: Object) -> Object:
     """Merge `patch` into an object. It is passed on stdin, because arguments are not private."""
     command = ("patch", kind, name, "--type=merge", "--patch-file=/dev/stdin", "-o", "json")
-    patched: Manifest = json.loads(kubectl.text(*command, stdin=json.dumps(patch)))
+    patched: Object = json.loads(kubectl.text(*command, stdin=json.dumps(patch)))
     return patched

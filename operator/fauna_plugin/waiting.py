@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import click
 
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Object
 from fauna_plugin import output
 from fauna_plugin.kubectl import NotFound, Refused
 
@@ -15,10 +15,10 @@ PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 
 
 def wait_with_progress(
-    fetch: Callable[[], Manifest],
-    is_done: Callable[[Manifest], bool],
-    describe: Callable[[Manifest], str] = output.progress,
-) -> Manifest:
+    fetch: Callable[[], Object],
+    is_done: Callable[[Object], bool],
+    describe: Callable[[Object], str] = output.progress,
+) -> Object:
     """Poll a resource until `is_done`, printing its progress, and return its final version.
 
     API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
