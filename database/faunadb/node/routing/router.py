@@ -49,6 +49,7 @@ from faunadb.node.routing.messages import (
     ReadPointRequest,
 )
 from faunadb.node.routing.messenger import Messenger
+from faunadb.node.routing.reply_queue import RETRY_FOR_S
 from faunadb.node.routing.staleness import StaleReads
 from faunadb.node.run_queue import RunQueue
 from faunadb.node.tenants.tenant import TenantPath
@@ -322,6 +323,11 @@ class Router:
         """Fail the queries that timed out, stop the cancelled ones, and retry the unsent ones."""
         now = self._clock.monotonic_s()
         self._unsent = [call for call in self._unsent if call in self._pending]
+        self._read_batches = {  # A response can be lost without a disconnect.
+            call: batch
+            for call, batch in self._read_batches.items()
+            if now < batch.requested_s + RETRY_FOR_S or any(r in self._pending for r in batch.reads)
+        }
         unsent = set(self._unsent)
         for call, pending in list(self._pending.items()):
             if call in unsent and not pending.proposed:
@@ -348,7 +354,9 @@ class Router:
 
     def _dispatch(self, call: int) -> None:
         pending = self._pending[call]
-        if not pending.read_only:
+        if pending.is_cancelled and not pending.proposed:
+            self._finish(call, DeadlineExceeded(CANCELLED))
+        elif not pending.read_only:
             self._writes.append(call)
         elif pending.query.max_staleness_ms:
             self._bounded_reads.append(call)

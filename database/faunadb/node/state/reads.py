@@ -64,7 +64,8 @@ class LocalReads:
     @property
     def stored(self) -> tuple[int, int]:
         """The last log index in this member's store, and the last transaction's timestamp."""
-        return self._state.stored, self._state.last_ts
+        last_ts = self._state.last_ts  # first, because it starts a flush
+        return self._state.stored, last_ts
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""

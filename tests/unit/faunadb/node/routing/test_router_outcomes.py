@@ -445,3 +445,27 @@ def test_unknown_error_type_decodes_as_unknown_outcome() -> None:
         code, http_status = "novel", 500
 
     assert isinstance(decode_refusal(encode_refusal(Novel("!"))), OutcomeUnknown)
+
+
+def test_write_that_is_cancelled_while_it_waits_for_a_leader_is_never_sent() -> None:
+    """Its client has disconnected, or its root secret has been revoked."""
+    member, outcomes = FakeMember(NO_LEADER), list[Outcome]()
+    cancel = member.router.submit(Query(WRITE), outcomes.append)
+    member.router.flush_batch()
+
+    cancel()
+    member.elect(OTHER)
+
+    assert [] == member.sent
+    assert [DeadlineExceeded] == [type(outcome) for outcome in outcomes]
+
+
+def test_read_point_request_without_a_response_is_forgotten() -> None:
+    member = FakeMember()
+    member.submit(READ)
+    member.router.flush_batch()
+
+    member.advance_time(11)
+    member.advance_time(1)
+
+    assert {} == member.router._read_batches
