@@ -29,7 +29,7 @@ def describe_failure(job: Object, pods: Sequence[Object]) -> str:
     message = str(find_condition(job.get("status", {}), "Failed", "True").get("message", ""))
     exits = [ended for pod in pods if (ended := termination(pod))]
     if exits and (output := _output(exits[-1].get("message", ""))):
-        message = f"{output.get('reason', '')}: {output.get('detail', '')}"
+        message = ": ".join(str(output[key]) for key in ("reason", "detail") if output.get(key))
     return external_failure(job, pods) or message
 
 
