@@ -2,8 +2,7 @@
 
 Each policy in `node/cluster/` is a class that keeps its state and returns decisions. `Coordinator`
 calls them when they are due, sends the resulting messages, and passes them the messages of other
-members. A new policy needs such a class, a message in `routing/messages.py`, and a line in
-`Coordinator.tick` and in `Coordinator.received`.
+members. ARCHITECTURE.md lists the steps for adding a policy.
 
 The safety rules cited here are listed in `docs/internals/safety.md`.
 """

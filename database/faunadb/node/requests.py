@@ -73,7 +73,7 @@ class OpenedStream(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
-    """A query, feed request or schema request whose headers the HTTP server has validated."""
+    """A query, or a feed, schema, export or import request, with validated headers."""
 
     body: bytes  # JSON: {"query": …, "arguments": …}
     format: str = "tagged"  # tagged | simple | decorated

@@ -1,7 +1,8 @@
 """The builders of every Job, and of every pod that runs a `faunadb` command other than `serve`.
 
-These pods are unprivileged and have no service account token. The last line of their output
-becomes the termination message, from which `controllers/job/observe.py` reads the result.
+These pods are unprivileged and have no service account token. A command writes its result to
+the termination message, where `controllers/job/observe.py` reads it. If a command fails without
+doing so, Kubernetes puts the end of its output there.
 
 Note: the template hash of a workload is a digest of its pod, so it depends even on the order of the
 volumes. A golden test pins every manifest.

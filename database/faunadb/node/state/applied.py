@@ -1,9 +1,9 @@
 """A member's applied state: the committed log entries, written to the store.
 
 Applied entries are already durable in the log, so writing them to the store can be deferred.
-A flush starts within three ticks, after a change to the catalog, and before a query reads the
-applied state. The response to an ordinary write does not wait for a store commit, and many share
-one.
+A flush starts within three ticks, and before a query reads the applied state. It starts at once
+after a change to the catalog, while a stream is open, or when many entries wait. The response to an
+ordinary write does not wait for a store commit, and many share one.
 
 A flush that needs more than one time slice, because an entry is large or its pages are not in
 memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
