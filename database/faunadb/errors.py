@@ -165,5 +165,36 @@ class Corrupt(DataLoss):
         self.detail = detail
 
 
+class UnsupportedFormat(Corrupt):
+    """Stored data is intact, but needs another version of this program.
+
+    The data must be left as it is, so code that repairs corruption must let this error pass. The
+    operator does not replace a member that exits with it.
+    """
+
+
 class Malformed(Exception):
-    """Bytes from a disk, peer or client violate their format. Decoders raise only this error."""
+    """Bytes from a disk, peer or client violate their format.
+
+    Decoders raise only this error or, for stored data, `UnsupportedFormat`.
+    """
+
+
+def check_format(subject: str, found: int, supported: int) -> None:
+    """Raise `UnsupportedFormat` unless the format version that was found is the supported one.
+
+    Verify the checksum first, so that a damaged version number is reported as damage.
+    """
+    if found == supported:
+        return
+    remedy = (
+        "Use the later version of faunadb that wrote it."
+        if found > supported
+        else "Use the earlier version of faunadb that wrote it, and move the data to a new cluster"
+        " with `faunadb export` and `faunadb import`."
+    )
+    raise UnsupportedFormat(
+        "unsupported_format",
+        f"{subject} has format version {found}, but this version of faunadb supports only format"
+        f" version {supported}. It was left unchanged. {remedy}",
+    )

@@ -19,7 +19,7 @@ from typing import Protocol, assert_never
 
 import msgspec
 
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     DisableWrites,
@@ -249,9 +249,9 @@ def describe(reader: Reader) -> StateMetadata:
 
 
 def check_feature_level(level: int, supported_level: int) -> None:
-    """Raise `Corrupt` ("too-new") if data at `level` requires a later version of this program."""
+    """Raise `UnsupportedFormat` ("too-new") if data at `level` requires a later version."""
     if level > supported_level:
-        raise Corrupt(
+        raise UnsupportedFormat(
             "too-new",
             f"the data requires feature level {level}, but this version supports only "
             f"{supported_level}: start the later version again",

@@ -43,7 +43,7 @@ from faunadb.backup.manifest import LOG, MANIFEST, Manifest, backup_folder
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.replay import claimed_summary, parse_time, transaction_times
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
-from faunadb.errors import Corrupt
+from faunadb.errors import Corrupt, UnsupportedFormat
 
 READERS = 8  # manifests that are read concurrently
 # Segments that are searched for the end of a timeline without a usable backup. If it has other
@@ -196,6 +196,8 @@ def _read_backup(
         parse_time(found.manifest.created)
     except Refused as error:
         return UnusableBackup(*ids, f"refused: {error.detail}", is_refused=True)
+    except UnsupportedFormat as error:
+        return UnusableBackup(*ids, f"unsupported: {error.detail}")
     except (Corrupt, ValueError) as error:
         detail = error.detail if isinstance(error, Corrupt) else str(error)
         return UnusableBackup(*ids, f"damaged: {detail}")
@@ -273,6 +275,8 @@ class _SegmentTimes:
             # The segment stays on the path, so a restore of the latest point fails with its name.
             self.refusals[segment] = refused.detail
             return 0
+        except UnsupportedFormat:
+            return 0  # stays on the path for the same reason
         except (Corrupt, ObjectMissing):
             return None
 

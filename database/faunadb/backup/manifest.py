@@ -17,9 +17,9 @@ from collections.abc import Iterator
 import msgspec
 
 from faunadb.backup.encryption import encrypted_size
-from faunadb.errors import Corrupt
+from faunadb.errors import Corrupt, check_format
 
-FORMAT = 1
+FORMAT = 2
 MIB = 1024 * 1024
 PART_BYTES = 64 * MIB  # target size; the batch that reaches it is the part's last
 PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request
@@ -148,17 +148,13 @@ def insert_digest(block: bytes) -> bytes:
 def decode_manifest(block: bytes | memoryview, location: str) -> Manifest:
     """Decode and validate a manifest. `location` is used in error messages.
 
-    Raises `Corrupt` with reason `unknown_format` for an unsupported version, and with reason
-    `manifest` otherwise.
+    Raises `UnsupportedFormat`, or `Corrupt` with reason `manifest`. The version is checked before
+    the digest, because another format may compute the digest differently.
     """
     block = bytes(block)
     try:
         head = msgspec.json.decode(block, type=_Head)
-        if head.format != FORMAT:
-            raise Corrupt(
-                "unknown_format",
-                f"{location} has format {head.format}; this version supports format {FORMAT}",
-            )
+        check_format(location, head.format, FORMAT)
         found = hashlib.sha256(
             block.replace(_digest_field(head.digest), _digest_field(_ZEROS))
         ).hexdigest()

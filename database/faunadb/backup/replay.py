@@ -39,8 +39,9 @@ from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import LOG, Manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.progress import Progress
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
+    FORMAT_VERSION,
     Payload,
     RaiseCeiling,
     decode_payload,
@@ -234,7 +235,7 @@ def _check_reaches(
     for segment in reversed(path):
         try:
             times = transaction_times(objects, segment)
-        except Refused as error:
+        except (Refused, UnsupportedFormat) as error:
             refused = error
             continue
         except Corrupt:
@@ -307,7 +308,11 @@ def _up_to(entries: list[Entry], target: Target) -> list[Entry]:
 
 
 def _read(objects: ObjectStore, segment: Segment) -> list[Entry]:
-    return decode_segment(segment, objects.get(segment.key, SEGMENT_BYTES_MAX))
+    entries = decode_segment(segment, objects.get(segment.key, SEGMENT_BYTES_MAX))
+    for entry in entries:
+        if entry.kind is EntryKind.DATA and entry.payload:
+            check_format(segment.key, entry.payload[0], FORMAT_VERSION)
+    return entries
 
 
 def _times(entries: Sequence[Entry]) -> list[int]:

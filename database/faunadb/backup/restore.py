@@ -173,6 +173,7 @@ class Restorer:
 
         The directory becomes a member only in the last step. Raises `Corrupt` or OSError.
         """
+        check_feature_level(manifest.feature_level, FEATURE_LEVEL)
         self._begin()
         identity = Identity(
             cluster_id=self._options.cluster_id,
@@ -315,11 +316,7 @@ class Restorer:
 
 
 def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> None:
-    """Load the backup's pairs into an empty state, and write the metadata needed for replay.
-
-    Raises `Corrupt` if the backup requires a newer feature level.
-    """
-    check_feature_level(manifest.feature_level, FEATURE_LEVEL)
+    """Load the backup's pairs into an empty state, and write the metadata needed for replay."""
     metadata = StateMetadata(
         applied=(manifest.term, manifest.index),
         last_ts=manifest.last_ts,

@@ -15,7 +15,7 @@ from faunadb.disk.identity import read_identity
 from faunadb.disk.snapshots import Snapshot, list_snapshots
 from faunadb.disk.wal.scan import LogScan, scan_log
 from faunadb.disk.wal.writer import WalLimits
-from faunadb.errors import Corrupt
+from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity
 from faunadb.raft.entries import Configuration, EntryKind, decode_configuration
 
@@ -40,10 +40,12 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
     """Return a description that fits into a container's termination message.
 
     `state` is "member" only if the directory has an intact log to recover from. Otherwise it is
-    "empty" or "corrupt". Raises `DirectoryInUse` or OSError.
+    "empty" or "corrupt". Raises `UnsupportedFormat`, `DirectoryInUse` or OSError.
     """
     try:
         found = inspect_directory(data_dir)
+    except UnsupportedFormat:
+        raise
     except Corrupt:
         return {"state": "corrupt"}
     if found["state"] == "empty":
@@ -91,6 +93,8 @@ def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> 
     """Describe the log's range and the latest configuration, or report the log as corrupt."""
     try:
         scan = scan_log(files, identity, WalLimits())
+    except UnsupportedFormat:
+        raise
     except Corrupt as error:
         return {"log": {"corrupt": f"{error.reason}: {error.detail}"}, "configuration": None}
     configuration = _latest_configuration(scan, newest)

@@ -2,7 +2,11 @@
 
     file = magic (8 bytes), format version u16, reserved u16, length u32, crc32c u32, MessagePack
 
-Note: the checksum also covers the magic, so one kind of file cannot be mistaken for another.
+`FORMAT_VERSION` is the version of the whole data directory, because IDENTITY is read before any
+other file is changed. Raise it with every change that existing data does not follow.
+
+Note: the checksum also covers the magic, so one kind of file cannot be mistaken for another. The
+fields up to the checksum must be the same in all versions.
 """
 
 import struct
@@ -11,12 +15,12 @@ from typing import TypeVar
 import msgspec
 from crc32c import crc32c
 
-from faunadb.errors import Malformed
+from faunadb.errors import Malformed, check_format
 from faunadb.ports import Files
 
 _HEAD = struct.Struct("<8sHHI")
 _CRC = struct.Struct("<I")
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
 MARKER_BYTES_MAX = 64 * 1024 * 1024  # a manifest holds 4 bytes for each MiB of state
 
 T = TypeVar("T", bound=msgspec.Struct)
@@ -30,19 +34,20 @@ def encode_marker(magic: bytes, value: msgspec.Struct) -> bytes:
 
 
 def decode_marker(magic: bytes, type_: type[T], block: bytes) -> T:
-    """Decode a marker file. Raises `Malformed` if it is invalid or has trailing bytes."""
+    """Decode a marker file. Raises `Malformed` if it is invalid, or `UnsupportedFormat`."""
     start = _HEAD.size + _CRC.size
     if len(block) < start:
         raise Malformed("file is truncated")
     found_magic, version, reserved, length = _HEAD.unpack_from(block)
     if found_magic != magic:
         raise Malformed(f"not a file of kind {magic.decode()}")
-    if version != FORMAT_VERSION or reserved:
-        raise Malformed(f"unsupported file format version {version}")
     (crc,) = _CRC.unpack_from(block, _HEAD.size)
     body = block[start:]
     if length != len(body) or crc != crc32c(body, crc32c(block[: _HEAD.size])):
         raise Malformed("file does not match its checksum")
+    check_format(f"the data directory (file type {magic.decode()})", version, FORMAT_VERSION)
+    if reserved:
+        raise Malformed("the reserved field is not 0")
     try:
         return msgspec.msgpack.decode(body, type=type_)
     except (msgspec.MsgspecError, UnicodeDecodeError, AssertionError, RecursionError) as error:

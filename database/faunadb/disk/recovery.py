@@ -39,7 +39,7 @@ from faunadb.disk.state_dirs import StateDirs
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
-from faunadb.errors import Corrupt
+from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import HardState, Index, MemberId, Term
 
@@ -71,13 +71,13 @@ def recover(
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    _remove_temporary_files(files)
     scan = scan_log(files, identity, limits)
     retained, notes = list_snapshots(files, identity)
     if scan.torn_tail:
         notes.append(scan.torn_tail)
     states = StateDirs(files, engines, boot)
     number = states.current()
+    _remove_temporary_files(files)  # only now that the formats of the other files are known
     _check_tail(scan, retained, states, number)
     scan = _finish_installation(scan, retained)
     _check_snapshot_meets_log(scan, retained, notes)
@@ -261,6 +261,8 @@ class _StateOpener:
         except Corrupt as error:
             if engine is not None:
                 engine.close()
+            if isinstance(error, UnsupportedFormat):
+                raise
             self._states.invalidate(number)
             self._notes.append(f"{error.detail}: rebuilding")
             return None

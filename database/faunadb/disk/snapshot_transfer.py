@@ -39,7 +39,7 @@ from faunadb.disk.snapshots import (
     write_paced,
 )
 from faunadb.disk.space import last_reserve_bytes
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.ports import File, Files, Identity
 
 RECEIVING = "snap.receiving.tmp"
@@ -104,7 +104,10 @@ class Receiver:
         """
         if manifest_digest(manifest_block) != digest:
             raise Malformed("the manifest does not match its digest")
-        manifest = decode_manifest(manifest_block)
+        try:
+            manifest = decode_manifest(manifest_block)
+        except UnsupportedFormat as error:  # the sender's data, so this member keeps running
+            raise Malformed(error.detail) from error
         if not matches_incarnation(manifest, self._identity):
             raise Malformed("the snapshot belongs to another cluster or incarnation")
         if self._manifest is None or digest != self._digest:

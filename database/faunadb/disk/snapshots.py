@@ -95,7 +95,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def decode_manifest(block: bytes) -> Manifest:
-    """Decode a MANIFEST file. Raises `Malformed` if it is invalid."""
+    """Decode a MANIFEST file. Raises `Malformed` if it is invalid, or `UnsupportedFormat`."""
     manifest = decode_marker(_MAGIC, Manifest, block)
     if manifest.data_bytes < 0 or manifest.id.index < 1:
         raise Malformed("the manifest has an invalid size or index")

@@ -27,7 +27,7 @@ import msgspec
 from faunadb.errors import Malformed
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
 FEATURE_LEVEL = 3  # The highest feature level that this program supports.
 BATCH_FEATURE_LEVEL = 2  # Enables `TransactionBatch`, and batches of forwarded queries.
 IMPORT_FEATURE_LEVEL = 3  # Enables import requests, and versions with an original timestamp.

@@ -22,7 +22,7 @@ from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import MESSAGE_BYTES_MAX
 
-WIRE_VERSION = 1
+WIRE_VERSION = 2
 _HEADER = struct.Struct("<IIB")
 HELLO_BYTES_MAX = 4096  # the frame size limit until the handshake completes
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # also large enough for a forwarded query
@@ -220,7 +220,8 @@ def _validate_version(hello: Hello, feature_level: int) -> Rejection | None:
     if hello.wire_version != WIRE_VERSION:
         return Rejection(
             RejectReason.WRONG_VERSION,
-            f"got wire version {hello.wire_version}, expected {WIRE_VERSION}",
+            f"the peer uses wire version {hello.wire_version}, but this member supports only"
+            f" {WIRE_VERSION}. Run the same version of faunadb on both.",
         )
     if hello.feature_level < feature_level:
         supported = f"{hello.version} supports feature level {hello.feature_level}"

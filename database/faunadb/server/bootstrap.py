@@ -32,7 +32,7 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
 from faunadb.disk.space import segment_bytes
 from faunadb.disk.wal.writer import WalLimits
-from faunadb.model.codec import DisableWrites, Payload, RaiseCeiling, encode_payload
+from faunadb.model.codec import FEATURE_LEVEL, DisableWrites, Payload, RaiseCeiling, encode_payload
 from faunadb.raft.core import bootstrap_cluster, force_new_cluster, restore
 from faunadb.raft.entries import (
     Entry,
@@ -49,6 +49,7 @@ from faunadb.raft.state import Restored
 from faunadb.server.process.log import Logger
 from faunadb.server.process.system import SystemRandom
 from faunadb.server.settings import MemberSettings
+from faunadb.state_machine import check_feature_level
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import Reader
 
@@ -115,7 +116,7 @@ class DirectoryOpener:
             LmdbEngines(self._settings.data_dir),
             expected,
             boot=current_boot(self._settings.pod_uid),
-            describe=describe,
+            describe=_describe_if_supported,
             random_bytes=self._random.bytes,
             pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
@@ -185,6 +186,12 @@ class DirectoryOpener:
         self.files.remove(BOOTSTRAP_MARKER)
         self.files.fsync_directory("")
         return restore(hard_state, None, entries, applied=Index(0), joined=True)
+
+
+def _describe_if_supported(reader: Reader) -> Description:
+    """Like `describe`, but stop recovery before it writes if the feature level is too high."""
+    check_feature_level(describe_state(reader).feature_level, FEATURE_LEVEL)
+    return describe(reader)
 
 
 def describe(reader: Reader) -> Description:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 import msgspec
 
 from faunadb.disk.marker_files import decode_marker, encode_marker, read_small_file
-from faunadb.errors import Malformed
+from faunadb.errors import Malformed, UnsupportedFormat
 from faunadb.node.cluster.clock import CLOCK_SKEW_MAX_US
 from faunadb.node.cluster.steady_time import STEP_MAX_US, SteadyTime
 from faunadb.ports import Clock, Files
@@ -63,7 +63,7 @@ class TimeKeeper:
         """Return the present cluster time, or None if none was saved during this boot."""
         try:
             saved = decode_marker(_MAGIC, _SavedTime, read_small_file(self._files, CLOCK_FILE))
-        except (OSError, Malformed):
+        except (OSError, Malformed, UnsupportedFormat):
             return None
         elapsed_us = self._clock.uptime_us() - saved.uptime_us
         if saved.boot_id != self._boot_id or elapsed_us < 0:

@@ -228,7 +228,7 @@ def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
     [
         LogEntry(1, 1, 9, memoryview(b"")),
         LogEntry(1, 1, DATA, memoryview(b"")),
-        LogEntry(1, 1, DATA, memoryview(b"\x02\x92\x02\x05")),
+        LogEntry(1, 1, DATA, memoryview(b"\x63\x92\x02\x05")),
         entry(1, Transaction(5, 5, ((b"d" + suffix(4), b"x"),))),
         entry(1, Transaction(5, 5, ((b"m" + suffix(5), b"x"),))),
     ],

@@ -24,7 +24,7 @@ from enum import IntEnum, IntFlag
 import msgspec
 from crc32c import crc32c
 
-from faunadb.errors import Malformed
+from faunadb.errors import Malformed, check_format
 from faunadb.raft.entries import (
     Entry,
     EntryId,
@@ -172,7 +172,7 @@ def encode_header(header: SegmentHeader) -> bytes:
 
 
 def decode_header(block: bytes) -> SegmentHeader:
-    """Decode a segment header. Raises `Malformed` if it is invalid or of an unknown version."""
+    """Decode a segment header. Raises `Malformed` if it is invalid, or `UnsupportedFormat`."""
     if len(block) < HEADER_BYTES:
         raise Malformed("segment header is truncated")
     (
@@ -192,11 +192,10 @@ def decode_header(block: bytes) -> SegmentHeader:
     ) = _HEADER.unpack_from(block)
     if magic != MAGIC:
         raise Malformed("not a log segment")
-    if version != FORMAT_VERSION:
-        raise Malformed(f"unsupported log format version {version}")
     (crc,) = _HEADER_CRC.unpack_from(block, _HEADER.size)
     if crc != crc32c(block[: _HEADER.size]):
         raise Malformed("segment header does not match its checksum")
+    check_format("the write-ahead log", version, FORMAT_VERSION)
     if max(recycled, reopened) > 1 or max(member_id, seq, first_index, previous_end) > _INTEGER_MAX:
         raise Malformed("segment header has out-of-range values")
     return SegmentHeader(

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from faunadb.errors import Malformed
+from faunadb.errors import Malformed, check_format
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -84,12 +84,13 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
 
 
 def read_metadata(reader: Reader) -> StateMetadata:
-    """Return the metadata, or the defaults for an empty state. Raises `Malformed` if corrupt."""
+    """Return the metadata, or that of an empty state. Raises `Malformed`, `UnsupportedFormat`."""
     raw = reader.get(_KEY)
     if raw is None:
         return StateMetadata()
-    if not raw or raw[0] != _FORMAT:
-        raise Malformed("state metadata has an unknown format version")
+    if not raw:
+        raise Malformed("state metadata is empty")
+    check_format("the state", raw[0], _FORMAT)
     try:
         return msgspec.msgpack.decode(raw[1:], type=StateMetadata)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
