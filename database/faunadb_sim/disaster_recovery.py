@@ -18,6 +18,7 @@ import msgspec
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_copy, read_part
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
+from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.state_machine import describe as describe_state
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
@@ -96,7 +97,7 @@ class Backup:
             last_ts=record.last_ts,
             ceiling=record.ceiling,
             open_for_clients=record.open_for_clients,
-            feature_level=1,
+            feature_level=FEATURE_LEVEL_BASE,
             state_hash=record.state_hash.hex(),
             pairs=self._part.pairs,
             documents={},

@@ -73,7 +73,7 @@ class Options(msgspec.Struct, frozen=True):
 
     def feature_level_at(self, now_us: int) -> int:
         """Return the feature level of a process that starts at `now_us`."""
-        return 1 + int(now_us / 1_000_000 / self.release_s) if self.release_s else FEATURE_LEVEL
+        return FEATURE_LEVEL + (int(now_us / 1_000_000 / self.release_s) if self.release_s else 0)
 
 
 def generate_options(seed: int) -> Options:

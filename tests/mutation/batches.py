@@ -13,13 +13,6 @@ MUTATIONS = (
         test=f"{BATCHES}::test_each_transaction_has_its_own_timestamp_and_outcome",
     ),
     Mutation(
-        name="batch is written before every member can decode it",
-        file="node/member.py",
-        old="return state.feature_level >= BATCH_FEATURE_LEVEL",
-        new="return True",
-        test=f"{BATCHES}::test_nothing_is_batched_until_every_member_is_upgraded",
-    ),
-    Mutation(
         name="command is logged before the open batch",
         file="node/leader/proposals.py",
         old="        self.close_entry()\n        self._encode(payload)\n        return self.last\n",

@@ -28,9 +28,8 @@ from faunadb.errors import Malformed
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 2
-FEATURE_LEVEL = 3  # The highest feature level that this program supports.
-BATCH_FEATURE_LEVEL = 2  # Enables `TransactionBatch`, and batches of forwarded queries.
-IMPORT_FEATURE_LEVEL = 3  # Enables import requests, and versions with an original timestamp.
+FEATURE_LEVEL_BASE = 1  # The level of a new cluster, until the leader raises it.
+FEATURE_LEVEL = 1  # The highest feature level that this program supports.
 _TIME, _DATE, _REF = struct.Struct("<qI"), struct.Struct("<q"), struct.Struct("<Iq")
 _NANOS = 1_000_000_000
 
@@ -198,7 +197,7 @@ class AuditedTransaction(Transaction, frozen=True, tag=9, array_like=True):
 class TransactionBatch(msgspec.Struct, frozen=True, tag=10, array_like=True):
     """Two or more transactions that commit together, in the order of their timestamps.
 
-    None of them is audited. Requires `BATCH_FEATURE_LEVEL`.
+    None of them is audited.
     """
 
     transactions: Annotated[tuple[Transaction, ...], msgspec.Meta(min_length=2)]

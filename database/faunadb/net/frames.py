@@ -190,7 +190,7 @@ def validate_hello(
     configuration: Configuration | None,
     *,
     removed: bool,
-    feature_level: int = 1,
+    feature_level: int,
 ) -> Rejection | None:
     """Return the reason to reject `hello`, or None to accept it.
 

@@ -17,7 +17,6 @@ from collections.abc import Callable
 from functools import partial
 
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import BATCH_FEATURE_LEVEL
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -106,9 +105,6 @@ class Member:
         self._clock, self._random = clock, random
         cluster_clock = ClusterClock(core, clock, saved_time)
 
-        def may_batch() -> bool:
-            return state.feature_level >= BATCH_FEATURE_LEVEL
-
         self.tenant_admission = TenantAdmission()
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = Callers(state, engine, clock)
@@ -121,9 +117,8 @@ class Member:
             clock=clock,
             cluster_clock=cluster_clock,
             admission=self.disk_admission,
-            may_batch=may_batch,
         )
-        self._messenger = Messenger(core, peers, clock, may_batch)
+        self._messenger = Messenger(core, peers, clock)
         self._forwarded = ForwardedWrites(self.leadership, workers, self._messenger)
         self.router = Router(
             leadership=self.leadership,

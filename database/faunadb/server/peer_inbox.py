@@ -8,6 +8,7 @@ different data directory.
 from collections.abc import Callable
 
 from faunadb.disk.snapshots import Snapshot
+from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.net.frames import Rejection, RejectReason
 from faunadb.node.driver import MemberDriver
 from faunadb.raft.entries import MemberId, Term
@@ -71,7 +72,8 @@ class PeerInbox:
 
     @property
     def feature_level(self) -> int:
-        return self._context.running.state.feature_level if self._context.running is not None else 1
+        running = self._context.running
+        return running.state.feature_level if running is not None else FEATURE_LEVEL_BASE
 
     def on_snapshot(self, sender: MemberId, snapshot: Snapshot) -> None:
         """Pass a received, durable snapshot to Raft as an `InstallSnapshot` message."""

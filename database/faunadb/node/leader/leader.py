@@ -132,8 +132,8 @@ class _WriteWaitingForSpace(msgspec.Struct):
 class Leader:
     """The state of a leader during one term.
 
-    `ceiling_us` is the highest timestamp or ceiling that the leader inherited. `may_batch` returns
-    whether a log entry may hold several transactions. Writes wait until `has_lease` is true.
+    `ceiling_us` is the highest timestamp or ceiling that the leader inherited. Writes wait until
+    `has_lease` is true.
     """
 
     def __init__(
@@ -147,7 +147,6 @@ class Leader:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
-        may_batch: Callable[[], bool],
     ) -> None:
         self._core, self._run_queue = core, run_queue
         self.term = core.term
@@ -156,7 +155,7 @@ class Leader:
         self._counter, self._tip, self._clock = counter, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
-        self.proposals = Proposals(core, run_queue, admission, may_batch)
+        self.proposals = Proposals(core, run_queue, admission)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.background_index = Index(0)  # the entry of the latest background step
         self._is_staging = False

@@ -4,7 +4,7 @@
 evaluate writes. The safety rules cited here are listed in `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from faunadb.errors import InvalidRequest
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
@@ -32,8 +32,7 @@ TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in abo
 class Leadership:
     """This member's role as leader. Every method is safe to call on a follower.
 
-    `leader` is None unless the member leads and is ready to evaluate writes. `may_batch` returns
-    whether a log entry may hold several transactions.
+    `leader` is None unless the member leads and is ready to evaluate writes.
     """
 
     def __init__(
@@ -46,13 +45,11 @@ class Leadership:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
-        may_batch: Callable[[], bool],
     ) -> None:
         self.own_id = core.member
         self.leader: Leader | None = None
         self._core, self._state, self._engine, self._workers = core, state, engine, workers
         self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
-        self._may_batch = may_batch
         self._ids: IdSource | None = None
         self._read_tokens = 0
 
@@ -145,7 +142,6 @@ class Leadership:
             clock=self._clock,
             cluster_clock=self._cluster_clock,
             admission=self._admission,
-            may_batch=self._may_batch,
         )
         self.check_lease()
         if not self.leader.has_lease:  # The lease makes document IDs unique (safety rule 27).

@@ -9,7 +9,7 @@ Note: `last` includes the entries of the current batch, which are not in the log
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 import msgspec
@@ -62,20 +62,11 @@ class _Entry(msgspec.Struct):
 
 
 class Proposals:
-    """The uncommitted proposals of one term.
+    """The uncommitted proposals of one term."""
 
-    `may_batch` returns whether the cluster's feature level allows several transactions in an entry.
-    """
-
-    def __init__(
-        self,
-        core: Core,
-        run_queue: RunQueue,
-        admission: DiskAdmission,
-        may_batch: Callable[[], bool],
-    ) -> None:
+    def __init__(self, core: Core, run_queue: RunQueue, admission: DiskAdmission) -> None:
         self._core, self._term = core, core.term
-        self._run_queue, self._admission, self._may_batch = run_queue, admission, may_batch
+        self._run_queue, self._admission = run_queue, admission
         self._payloads: list[bytes] = []
         self.payload_bytes = 0  # of the closed entries of the current batch
         self._open: _Entry | None = None
@@ -106,7 +97,7 @@ class Proposals:
             if len(self._transactions) < SHARED_TRANSACTIONS_MAX and _is_small(self._cost + cost):
                 return True
             self.close_entry()
-        return _is_small(cost) and self._may_batch() and self._admission.has_room(SHARED_COST_MAX)
+        return _is_small(cost) and self._admission.has_room(SHARED_COST_MAX)
 
     def add(
         self,

@@ -14,7 +14,6 @@ import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
-from faunadb.node.cluster.disk_admission import WriteAdmission
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.requests import Query
 from faunadb.node.tenants.rates import Usage
@@ -70,9 +69,9 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
     term: int
     wall_us: int
-    feature_level: int = 1
-    admission: int = WriteAdmission.ALL  # an int, so that unknown values still decode
-    time: SteadyTime | None = None
+    feature_level: int
+    admission: int  # a `WriteAdmission`, but an int so that unknown values still decode
+    time: SteadyTime | None
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):
@@ -108,13 +107,13 @@ class RateUsage(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 class ForwardBatch(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """Several `Forward` messages. Requires `BATCH_FEATURE_LEVEL`."""
+    """Several `Forward` messages."""
 
     messages: list[Forward]
 
 
 class ForwardedBatch(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """Several `Forwarded` messages. Requires `BATCH_FEATURE_LEVEL`."""
+    """Several `Forwarded` messages."""
 
     messages: list[Forwarded]
 

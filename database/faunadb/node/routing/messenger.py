@@ -3,8 +3,6 @@
 A send fails while the peer's queue is full or its connection is being re-established.
 """
 
-from collections.abc import Callable
-
 from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
     NODE_MESSAGE_KIND,
@@ -20,15 +18,10 @@ from faunadb.raft.entries import MemberId
 
 
 class Messenger:
-    """Encodes and sends messages. `replies` retries the responses that cannot be sent at once.
+    """Encodes and sends messages. `replies` retries the responses that cannot be sent at once."""
 
-    `may_batch` returns whether every member can decode several messages in one.
-    """
-
-    def __init__(
-        self, core: Core, peers: Peers, clock: Clock, may_batch: Callable[[], bool]
-    ) -> None:
-        self._core, self._peers, self._may_batch = core, peers, may_batch
+    def __init__(self, core: Core, peers: Peers, clock: Clock) -> None:
+        self._core, self._peers = core, peers
         self.replies = ReplyQueue(self.send, clock.monotonic_s)
 
     def send(self, to: MemberId, message: NodeMessage) -> bool:
@@ -38,7 +31,7 @@ class Messenger:
     def send_all(self, to: MemberId, messages: Batchable) -> int:
         """Send messages in order until one is refused, and return how many were accepted."""
         sent_count = 0
-        for count, body in encode_in_batches(messages, BATCH_BYTES_MAX if self._may_batch() else 0):
+        for count, body in encode_in_batches(messages, BATCH_BYTES_MAX):
             if not self._peers.send_node(to, NODE_MESSAGE_KIND, body):
                 break
             sent_count += count

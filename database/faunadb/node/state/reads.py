@@ -9,13 +9,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
 
-from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
+from faunadb.errors import DeadlineExceeded, InvalidRequest
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
-from faunadb.model.codec import (
-    IMPORT_FEATURE_LEVEL,
-    QueryResponse,
-)
+from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
@@ -41,9 +38,6 @@ from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.keyspace.ports import Reader
 
 DATABASES_REPORTED_MAX = 500
-_IMPORT_NOT_ENABLED = (
-    "The cluster does not support imports yet. Retry when all members run the same version."
-)
 
 
 class LocalReads:
@@ -70,8 +64,6 @@ class LocalReads:
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
         if query.is_import:
-            if self._state.feature_level < IMPORT_FEATURE_LEVEL:
-                raise TooManyPending(_IMPORT_NOT_ENABLED, retry_after_s=1)
             return False
         database = self._callers.tenant_of(query.caller).database
         schema = None if database is None else self._state.schemas.cached_latest(database)

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from faunadb.errors import Malformed, check_format
+from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -55,7 +56,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     state_hash: bytes = bytes(16)
     leases: tuple[Lease, ...] = ()
     next_worker: int = 0
-    feature_level: int = 1
+    feature_level: int = FEATURE_LEVEL_BASE
     stored_bytes: int = 0
     key_bytes: int = 0
     request_bytes: int = 0

@@ -95,7 +95,9 @@ def test_hello_is_validated_against_identity_and_configuration(
     changes: dict[str, object], reason: RejectReason | None
 ) -> None:
     """The cluster, incarnation and nonce must match. A member ID that is not listed is accepted."""
-    rejection = frames.validate_hello(hello(**changes), OWN, TWO_VOTERS, removed=False)
+    rejection = frames.validate_hello(
+        hello(**changes), OWN, TWO_VOTERS, removed=False, feature_level=FEATURE_LEVEL
+    )
 
     assert reason == (rejection.reason if rejection else None)
 
@@ -112,11 +114,15 @@ def test_member_below_the_cluster_feature_level_is_rejected() -> None:
 
 def test_hello_of_removed_member_is_rejected() -> None:
     """The caller sets `removed` only on the basis of an applied configuration."""
-    rejection = frames.validate_hello(hello(), OWN, TWO_VOTERS, removed=True)
+    rejection = frames.validate_hello(
+        hello(), OWN, TWO_VOTERS, removed=True, feature_level=FEATURE_LEVEL
+    )
 
     assert rejection is not None
     assert RejectReason.REMOVED is rejection.reason
 
 
 def test_member_without_configuration_accepts_any_nonce() -> None:
-    assert None is frames.validate_hello(hello(nonce=b"x" * 16), OWN, None, removed=False)
+    assert None is frames.validate_hello(
+        hello(nonce=b"x" * 16), OWN, None, removed=False, feature_level=FEATURE_LEVEL
+    )

@@ -10,7 +10,6 @@ import pytest
 from faunadb.api.auth.header import Authenticator
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown, TooManyPending
 from faunadb.model.codec import (
-    BATCH_FEATURE_LEVEL,
     HashPoint,
     QueryResponse,
     RequestId,
@@ -22,7 +21,6 @@ from faunadb.node.leader.proposals import SHARED_COST_MAX
 from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
-    Forward,
     ForwardBatch,
     Forwarded,
     ForwardedBatch,
@@ -194,26 +192,6 @@ def test_writes_are_admitted_one_by_one_when_space_is_short(one: Host) -> None:
 
     assert [200, 200, TooManyPending, 200] == statuses(only(submitted))
     assert [1, 1, 1] == entry_sizes(one, before)
-
-
-def test_nothing_is_batched_until_every_member_is_upgraded() -> None:
-    cluster = Cluster(3)
-    cluster.hosts[0].state.supported_feature_level = BATCH_FEATURE_LEVEL - 1
-    leader = cluster.elect()
-    follower = cluster.others(leader)[-1]
-    leader.data("Collection.create({name: 'A'})")
-
-    def write_three() -> tuple[list[type], list[int]]:
-        before = leader.state.applied
-        follower.submit_all(creates(3))
-        sent = message_types(leader)
-        cluster.pump()
-        return sent, entry_sizes(leader, before)
-
-    assert ([Forward] * 3, [1, 1, 1]) == write_three()
-    cluster.hosts[0].upgrade()
-    cluster.tick(2 * SECONDS)
-    assert ([ForwardBatch], [3]) == write_three()
 
 
 def test_subscriber_is_notified_of_each_transaction(one: Host) -> None:

@@ -3,7 +3,6 @@
 import json
 
 from faunadb.errors import TooManyPending
-from faunadb.model.codec import IMPORT_FEATURE_LEVEL
 from faunadb.node.requests import Query
 from support.importing import TS, tagged
 from support.node import Cluster, Host
@@ -57,19 +56,3 @@ def test_full_disk_refuses_an_import(one: Host) -> None:
 
     assert isinstance(outcome, TooManyPending)
     assert 0 == one.data("A.all().count()")
-
-
-def test_nothing_is_imported_until_every_member_is_upgraded() -> None:
-    cluster = Cluster(3)
-    cluster.hosts[0].state.supported_feature_level = IMPORT_FEATURE_LEVEL - 1
-    leader = cluster.elect()
-    leader.data("Collection.create({name: 'A'}).name")
-    cluster.tick(2 * SECONDS)
-
-    (refusal,) = cluster.hosts[1].submit(batch(tagged("A", 1)))
-
-    assert isinstance(refusal, TooManyPending)
-    cluster.hosts[0].upgrade()
-    cluster.tick(2 * SECONDS)
-    (outcome,) = run_concurrently(cluster, leader, cluster.hosts[1], [batch(tagged("A", 1))])
-    assert 1 == json.loads(outcome.data)["imported"]

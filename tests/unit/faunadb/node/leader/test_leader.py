@@ -135,7 +135,6 @@ class LeaderHarness:
             clock=self.clock,
             cluster_clock=self,
             admission=self,
-            may_batch=lambda: True,
         )
         if granted:
             self.leader.lease_granted()
