@@ -165,6 +165,7 @@ def run(root: Path) -> None:
         member_id=MemberId(1),
         incarnation=1,
         incarnation_salt=bytes(16),
+        cursor_key=bytes(32),
         created_us=0,
         random_bytes=os.urandom,
     )

@@ -171,7 +171,7 @@ class Identity(msgspec.Struct, frozen=True):
     nonce: bytes  # 16 random bytes that distinguish directories with the same member ID
     incarnation: int
     incarnation_salt: bytes  # 16 random bytes that distinguish incarnations with the same number
-    cursor_key: bytes = b""  # secret, and the same on all members; earlier versions had none
+    cursor_key: bytes  # 32 secret bytes, the same on all members
 
 
 class Recovered(msgspec.Struct, frozen=True):

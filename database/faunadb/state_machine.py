@@ -14,7 +14,6 @@ Note: members split the log into different batches, so no result may depend on b
 
 import struct
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from itertools import islice
 from typing import Protocol, assert_never
 
 import msgspec
@@ -170,8 +169,6 @@ class StateMachine:
         with kv.read() as reader:
             self._record = read_metadata(reader)
             self._oldest_request = oldest_request_us(reader)
-            if self._record.key_bytes <= 0:  # the state is empty, or older than its size counters
-                self._record = _with_counted_sizes(self._record, reader)
         check_feature_level(self._record.feature_level, supported_level)
         self._verified_end = b""  # `_verified_hash` covers the pairs with lower keys
         self._verified_hash = 0
@@ -273,15 +270,6 @@ class StateHash:
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
-
-
-def _with_counted_sizes(record: StateMetadata, reader: Reader) -> StateMetadata:
-    """Return `record` with the sizes that applying every entry would have counted."""
-    record = msgspec.structs.replace(record, stored_bytes=0, key_bytes=0, request_bytes=0)
-    pairs = _data_pairs(reader, b"", None)
-    while part := list(islice(pairs, STEP_PAIRS_MAX)):
-        record = record.with_sizes(part, 1)
-    return record
 
 
 def _data_pairs(reader: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:

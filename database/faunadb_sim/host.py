@@ -23,7 +23,7 @@ from faunadb.disk.directory import (
     open_data_directory,
     recover_single,
 )
-from faunadb.disk.identity import create_identity, read_identity
+from faunadb.disk.identity import CURSOR_KEY_BYTES, create_identity, read_identity
 from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
@@ -297,6 +297,7 @@ class Host:
             member_id=self.id,
             incarnation=self.incarnation.number,
             incarnation_salt=self.incarnation.salt,
+            cursor_key=bytes(CURSOR_KEY_BYTES),
             created_us=0,
             random_bytes=self.scheduler.rng.randbytes,
         )

@@ -73,7 +73,7 @@ class Gap(msgspec.Struct, frozen=True):
     first: int = msgspec.field(name="from")
     last: int = msgspec.field(name="to")
     reason: str = ""
-    recorded_at: str = msgspec.field(default="", name="named")
+    recorded_at: str = ""
 
 
 class ArchiveListing(NamedTuple):

@@ -30,7 +30,7 @@ LOG = "log"  # folder of the log archive, next to the cluster's backups
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
-_PART = re.compile(r"data-[0-9]{5,}(-[0-9a-f]{8})?\.zst")  # early backups have no run ID
+_PART = re.compile(r"data-[0-9]{5,}-[0-9a-f]{8}\.zst")
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):

@@ -84,7 +84,7 @@ Replay = Callable[[KeyValue], None]
 class RestoreOptions(msgspec.Struct, frozen=True):
     """The backup to restore and the identity of the new member. A retry must use the same.
 
-    This struct is stored in the marker files, so its encoded field names must not change.
+    This struct is stored in the marker files, so its field names are part of their format.
     """
 
     from_cluster_id: str
@@ -93,7 +93,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     incarnation: int
     member_id: int
     name: str
-    min_timestamp_us: int = msgspec.field(default=0, name="floor_us")
+    min_timestamp_us: int = 0
     target: str = ""  # point-in-time target: "", "index I" or "ts T"
     # The request from which the backup and the target were selected; "" if both were given.
     query: str = ""
@@ -103,7 +103,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
 class RestoreResult(msgspec.Struct, frozen=True):
     """The result of a restore, as stored in RESTORED. `state_hash` is the recomputed hash."""
 
-    options: RestoreOptions = msgspec.field(name="order")
+    options: RestoreOptions
     nonce: bytes
     term: int
     index: int

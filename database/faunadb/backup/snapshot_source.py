@@ -228,13 +228,12 @@ class _Download:
     def _check_incarnation(self, headers: Mapping[str, str]) -> None:
         """Raise `NoMemberAvailable` if the member's incarnation has changed since the survey.
 
-        A backup with the wrong incarnation could not be used for point-in-time restore. Earlier
-        versions do not send these headers.
+        A backup with the wrong incarnation could not be used for point-in-time restore.
         """
         report = self._candidate.report
         expected = (str(report["incarnation"]), report["incarnation_salt"])
         reported = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
-        if reported not in {expected, (None, None)}:
+        if reported != expected:
             raise NoMemberAvailable(
                 f"{self._candidate.address} is in incarnation {reported[0]} now; retry the backup"
             )

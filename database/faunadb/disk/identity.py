@@ -57,7 +57,7 @@ def create_identity(
     incarnation_salt: bytes,
     created_us: int,
     random_bytes: Callable[[int], bytes],
-    cursor_key: bytes = b"",
+    cursor_key: bytes,
 ) -> Identity:
     """Give an empty directory an identity with a new nonce. It is durable on return."""
     assert read_identity(files) is None, "the directory already has an identity"
@@ -71,13 +71,6 @@ def create_identity(
     )
     write_identity(files, identity, created_us)
     return identity
-
-
-def add_cursor_key(files: Files, cursor_key: bytes) -> None:
-    """Store a cursor key in an IDENTITY file that has none. It is durable on return."""
-    stored = decode_marker(MAGIC, _IdentityFile, read_small_file(files, NAME))
-    identity = msgspec.structs.replace(stored.identity, cursor_key=cursor_key)
-    write_identity(files, identity, stored.created_us)
 
 
 def write_identity(files: Files, identity: Identity, created_us: int) -> None:

@@ -40,10 +40,6 @@ INDEX_MIN = 32768
 # The documents of a staged schema in `SCHEMA_SOURCE` (see `fql/runtime/staged_view.py`): the ID of
 # the one with the files, and the bits that a definition's own ID takes in the ID of the others.
 STAGED_FILES_ID, STAGED_ID_BITS = 0, 32
-# The version of the rules by which a document's index entries are derived. An index keeps the rules
-# that it was built with, because a write must find the entries of the version that it replaces.
-# Under version 1, `mva` ignores nested arrays and the path `.data` is an ordinary field.
-ENTRY_RULES_VERSION = 2
 
 
 class Path(msgspec.Struct, frozen=True):
@@ -78,7 +74,6 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     collation: int  # The version of the string collation in its keys.
     unique: bool = False  # True if the index enforces a unique constraint on `terms`.
     since_us: int = 0  # When its build finished. Its entries are incomplete before that.
-    rules: int = ENTRY_RULES_VERSION
 
     @cached_property
     def paths(self) -> tuple[Path, ...]:

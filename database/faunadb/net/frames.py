@@ -131,9 +131,9 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     nonce: bytes
     feature_level: int
     version: str
-    to: MemberId = MemberId(0)
-    purpose: ConnectionPurpose = ConnectionPurpose.MESSAGES
-    cursor_key: bytes = b""
+    to: MemberId
+    purpose: ConnectionPurpose
+    cursor_key: bytes
 
 
 def make_hello(

@@ -30,7 +30,6 @@ from faunadb.raft.entries import MemberId
 STEP_TIMEOUT_S = 60.0  # DONE may take ten times as long, because the receiver verifies first
 # The window that a receiver announces, in chunks. It covers a pause of either event loop or disk.
 WINDOW_CHUNKS = 8
-UNANNOUNCED_WINDOW_CHUNKS = 3  # the window of a receiver that announces none
 FRAMES_QUEUED_MAX = WINDOW_CHUNKS + 1  # one slot is reserved for end of stream
 
 
@@ -93,7 +92,7 @@ async def send(
     loop = asyncio.get_running_loop()
     channel.send(FrameType.SNAPSHOT_BEGIN, encode_body((source.digest, source.manifest_block)))
     offset, announced = await _next_ack(frames)
-    window = max(1, min(announced[0], WINDOW_CHUNKS)) if announced else UNANNOUNCED_WINDOW_CHUNKS
+    window = max(1, min(int.from_bytes(announced, "little"), WINDOW_CHUNKS))
     in_flight = deque[int]()
     next_send_s = loop.time()
     while offset < source.data_bytes or in_flight:

@@ -15,7 +15,6 @@ client writes until the cluster has been scaled up again, because all data is on
 rule 26 in `docs/internals/safety.md`).
 """
 
-import hashlib
 import time
 from pathlib import Path
 
@@ -27,7 +26,7 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.files import DirectoryFiles
-from faunadb.disk.identity import CURSOR_KEY_BYTES, add_cursor_key, create_identity, read_identity
+from faunadb.disk.identity import CURSOR_KEY_BYTES, create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
 from faunadb.disk.space import segment_bytes
@@ -65,7 +64,6 @@ class DirectoryOpener:
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self.files = DirectoryFiles(settings.data_dir)
         self._random = SystemRandom()
-        self.root_secret = ""  # set before `open`, for `_ensure_cursor_key`
 
     @property
     def path(self) -> Path:
@@ -74,7 +72,6 @@ class DirectoryOpener:
     def open(self) -> tuple[DataDirectory, Restored] | None:
         """Open and recover the directory. Return None if it is empty. Raises `Corrupt`, OSError."""
         settings = self._settings
-        self._ensure_cursor_key()
         expected = ExpectedIdentity(settings.cluster_id, settings.member_id, settings.incarnation)
         if settings.recovery is not None:
             recover_single(
@@ -98,17 +95,6 @@ class DirectoryOpener:
             applied=recovered.state_applied.index,
             joined=recovered.joined,
         )
-
-    def _ensure_cursor_key(self) -> None:
-        """Give a directory from an earlier version the key that that version derives.
-
-        All members then agree on the key during an upgrade, and keep it after a rotation.
-        """
-        identity = read_identity(self.files)
-        if identity is not None and not identity.cursor_key and self.root_secret:
-            secret, salt = self.root_secret.encode(), b"fauna cursor" + identity.cluster_id
-            key = hashlib.scrypt(secret, salt=salt, n=2**14, r=8, p=1, dklen=CURSOR_KEY_BYTES)
-            add_cursor_key(self.files, key)
 
     def _open(self, expected: ExpectedIdentity) -> DataDirectory | None:
         directory = open_data_directory(

@@ -111,7 +111,6 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
         connections_max=claim_descriptors().client, jwks_allowed=settings.tuning.jwks_allowed
     )
     opener = DirectoryOpener(settings)
-    opener.root_secret = secret
     enable_crash_marker(opener.path)
     running = RunningMember(
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None

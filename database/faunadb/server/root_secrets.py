@@ -114,7 +114,6 @@ class RootSecrets:
         self._recorded = self._required = _read_generation(files)
         self._may_record, self._recording = False, asyncio.Lock()
         self._loaded = self._in_file = read_root_secrets(path, allow_weak=allow_weak)
-        self.initial = self._in_file.secrets[0].secret  # the first one in the file at startup
         self._accepted: tuple[str, ...] = ()
         self.file_error = ""
         self._load(self._in_file)

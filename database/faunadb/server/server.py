@@ -84,7 +84,6 @@ class MemberServer:
             )
         except InvalidRootSecrets as error:
             fail(USAGE, "usage", f"{settings.root_secret_file}: {error}")
-        self._context.opener.root_secret = self._root_secrets.initial
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
         clients_max, self._internal_connections_max = claim_descriptors()

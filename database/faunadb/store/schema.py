@@ -26,7 +26,6 @@ from faunadb.model.codec import encode_value
 from faunadb.model.field_paths import parse_path
 from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
-    ENTRY_RULES_VERSION,
     STAGED_FILES_ID,
     SYSTEM_INDEXED,
     CheckDefinition,
@@ -282,7 +281,6 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         collation=backing["collation"],
         unique=shape.unique,
         since_us=since.micros if isinstance(since, Time) else 0,
-        rules=backing.get("rules", 1),
     )
 
 
@@ -324,7 +322,6 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
         "shape": shape.key,
         "status": status.value,
         "collation": COLLATION_VERSION,
-        "rules": ENTRY_RULES_VERSION,
         "since": TRANSACTION_TIME,
     }
 

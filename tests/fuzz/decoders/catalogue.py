@@ -69,7 +69,7 @@ CONFIGURATION = Configuration(
     voters=(Peer(MEMBER_ID, "m1", b"n" * 16),), highest_member_id=MEMBER_ID
 )
 ENTRY = Entry.make(Term(4), Index(10), EntryKind.DATA, b"payload")
-IDENTITY = Identity(b"c" * 16, MEMBER_ID, b"n" * 16, 1, b"s" * 16)
+IDENTITY = Identity(b"c" * 16, MEMBER_ID, b"n" * 16, 1, b"s" * 16, b"k" * 32)
 STATE = HardState(TERM, MEMBER_ID, Index(9))
 REQUEST = RequestId(1_700_000_000_000_000, b"r" * 16)
 MANIFEST = Manifest(

@@ -124,6 +124,7 @@ class StoredMember:
                 member_id=MemberId(self.member_id),
                 incarnation=1,
                 incarnation_salt=SALT,
+                cursor_key=b"k" * 32,
                 created_us=0,
                 random_bytes=self.random_bytes,
             )

@@ -192,7 +192,7 @@ class Host:
             HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True
         )
         self.member = Member(
-            identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16),
+            identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16, b"k" * 32),
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,
             engine=self.engine,

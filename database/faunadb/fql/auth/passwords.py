@@ -8,8 +8,6 @@ The cost is the minimum that OWASP recommends for Argon2id. It fits in the small
 which has 96 MiB.
 """
 
-import hashlib
-import hmac
 import re
 from collections.abc import Callable
 
@@ -40,8 +38,6 @@ def password_hash(password: str, salt: bytes) -> str:
 
 def password_matches(password: str, stored: object) -> bool:
     """Return whether `password` matches a stored hash. A missing or unknown hash matches none."""
-    if isinstance(stored, bytes):
-        return _matches_scrypt(_encoded(password), stored)
     if not isinstance(stored, str) or not stored.startswith("$"):
         return False
     verifier = _VERIFIERS.get(stored.split("$")[1])
@@ -58,8 +54,6 @@ def unusable_hash_reason(stored: object) -> str:
 
     The parameters in a hash determine the time and memory that each check takes.
     """
-    if isinstance(stored, bytes) and len(stored) == SALT_BYTES + 32:
-        return ""
     if isinstance(stored, str) and (found := _BCRYPT_HASH.fullmatch(stored)):
         if 4 <= int(found[1]) <= BCRYPT_COST_MAX:
             return ""
@@ -85,13 +79,6 @@ def _matches_bcrypt(password: bytes, stored: str) -> bool:
     if unusable_hash_reason(stored):
         return False
     return bcrypt.checkpw(password[:_BCRYPT_PASSWORD_BYTES_MAX], stored.encode())
-
-
-def _matches_scrypt(password: bytes, stored: bytes) -> bool:
-    """Check the format that preceded PHC strings: the salt, followed by an scrypt hash."""
-    salt, expected = stored[:SALT_BYTES], stored[SALT_BYTES:]
-    found = hashlib.scrypt(password, salt=salt, n=4096, r=8, p=1, dklen=32)
-    return hmac.compare_digest(found, expected)
 
 
 _VERIFIERS: dict[str, Callable[[bytes, str], bool]] = {

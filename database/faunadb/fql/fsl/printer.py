@@ -183,36 +183,14 @@ def _signature(code: Lambda, signature: str | None) -> str:
 
 
 def _role_members(fields: Fields) -> Iterator[str]:
-    """Yield the `privileges` and `membership` entries of a role, one for each resource.
-
-    A role that predates the check for duplicates may list a resource twice. Its grants are merged.
-    """
-    privileges: dict[str, dict[str, Any]] = {}
+    """Yield the `privileges` and `membership` entries of a role."""
     for item in as_object_list(fields.get("privileges")):
-        actions = privileges.setdefault(item["resource"], {})
-        for action, allowed in (item.get("actions") or {}).items():
-            if allowed:
-                actions[action] = _either(actions.get(action, allowed), allowed)
-    for resource, actions in privileges.items():
-        body = "".join(f"{_indented(_grant(*action))}\n" for action in actions.items())
-        yield f"privileges {name_text(resource)} {{\n{body}}}"
-    members: dict[str, Any] = {}
+        actions = (item.get("actions") or {}).items()
+        grants = [_grant(action, allowed) for action, allowed in actions if allowed]
+        body = "".join(f"{_indented(grant)}\n" for grant in grants)
+        yield f"privileges {name_text(item['resource'])} {{\n{body}}}"
     for item in as_object_list(fields.get("membership")):
-        allowed = item.get("predicate", True)
-        members[item["resource"]] = _either(members.get(item["resource"], allowed), allowed)
-    for resource, allowed in members.items():
-        yield _grant(f"membership {name_text(resource)}", allowed)
-
-
-def _either(one: Any, other: Any) -> Any:
-    """Return the grant, True or a predicate, that holds if one of two grants holds."""
-    if one is True or other is True or one == other:
-        return one if other is not True else True
-    code = parse_lambda(one)
-    count = len(code.parameters) if isinstance(code, Lambda) else 1
-    names = f"({', '.join(f'argument{number}' for number in range(count))})"
-    calls = [f"({unparse(parse_lambda(text))}){names} == true" for text in (one, other)]
-    return f"{names} => {' || '.join(calls)}"
+        yield _grant(f"membership {name_text(item['resource'])}", item.get("predicate", True))
 
 
 def _grant(head: str, allowed: Any) -> str:

@@ -6,8 +6,6 @@ in time is shown without figures.
 
 Invariants: at most one round is in progress, and its result is reused for `REUSE_S`. The load on
 the peers therefore does not depend on the number of clients.
-
-Note: the messages have a frame kind of their own, which a member that predates them ignores.
 """
 
 import asyncio

@@ -79,7 +79,7 @@ def prepare_collection(
     for shape in shapes(data):
         if shape.key in backing:
             continue
-        found = reusable.find(shape, upgrade=is_small or staging)
+        found = reusable.find(shape)
         if found is not None:
             backing[shape.key] = found
             continue

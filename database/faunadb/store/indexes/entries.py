@@ -14,7 +14,7 @@ timestamp of an uncommitted version.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import product, repeat
+from itertools import product
 from math import prod
 
 import msgspec
@@ -133,7 +133,7 @@ def compute_entries(
     Raises `invalid_request` if there are too many entries or one is too large.
     """
     if (names := index.field_names) is None or context.coll.computed_fields:
-        row = [_value_at(context, index, path.parts, document) for path in index.paths]
+        row = [_value_at(context, path.parts, document) for path in index.paths]
     else:
         row = [*map(document.data.get, names)]
     return entries_for(context, index, row, document.id, document.ttl)
@@ -160,7 +160,7 @@ def _combined_entries(
     terms: Iterable[Sequence[Value]] = (row[:term_count],)
     values: Iterable[list[Value]] = (row[term_count:],)
     if list in map(type, row):
-        columns = [*map(_column, repeat(index), index.paths, row)]
+        columns = [*map(_column, index.paths, row)]
         _check_count(index, doc_id, columns)
         terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
@@ -204,10 +204,10 @@ def _too_large(key: bytes) -> QueryError:
     )
 
 
-def _column(index: IndexDefinition, path: Path, value: Value) -> list[Value]:
+def _column(path: Path, value: Value) -> list[Value]:
     """Return the value of `path` in a list, or the distinct elements of an `mva` array."""
     if path.mva and isinstance(value, list):
-        return _distinct(flattened(value) if index.rules > 1 else value) or [None]
+        return _distinct(flattened(value)) or [None]
     return [value]
 
 
@@ -215,13 +215,11 @@ def _distinct(values: list[Value]) -> list[Value]:
     return list({encode_value(keys.canonical(value)): value for value in values}.values())
 
 
-def _value_at(
-    context: IndexContext, index: IndexDefinition, path: tuple[str | int, ...], document: Document
-) -> Value:
+def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
     first, rest = path[0], path[1:]
     if first in _META:
         return None if rest else _META[first](document)
-    if first == "data" and (rest or index.rules > 1):
+    if first == "data":
         return _get_path(document.data, rest)
     for field in context.coll.computed_fields:
         if field.name == first:

@@ -3,8 +3,7 @@
 An index is reused if its entries would stay the same. This is the case if its shape is unchanged,
 or differs only by a migration that moves fields. An index built for the staged schema is reused if
 the migration matches the staged one. All other indexes must be built, and so must an index whose
-values were sorted with another collation version. An index with earlier entry rules is rebuilt only
-if that needs no downtime: in a small collection, or for a staged schema.
+values were sorted with another collation version.
 
 Note: a unique constraint is enforced only for the documents in its index. A complete unique index
 must therefore not be replaced with one that is still building, except in a staged schema, which is
@@ -20,7 +19,7 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import Step, decode_steps, encode_steps, source_path
-from faunadb.model.schema import ENTRY_RULES_VERSION, IndexStatus, IndexValue, Path
+from faunadb.model.schema import IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
@@ -56,11 +55,8 @@ class ReusableIndexes:
         self._former_definition = before
         self._computed = _computed_fields(after)
 
-    def find(self, shape: Shape, *, upgrade: bool) -> Backing | None:
-        """Return an existing index with the same entries as `shape`, or None.
-
-        With `upgrade`, an index whose entries differ under the current rules is not returned.
-        """
+    def find(self, shape: Shape) -> Backing | None:
+        """Return an existing index with the same entries as `shape`, or None."""
         found, former = self._staged.get(shape.key), staged_definition(self._former_definition)
         if found is None:
             key = self._former_key(shape) if self._steps else shape.key
@@ -68,10 +64,7 @@ class ReusableIndexes:
         if found is None or (shape.values and found["collation"] != COLLATION_VERSION):
             return None
         paths = (*shape.terms, *(value.path for value in shape.values))
-        is_outdated = found.get("rules", 1) != ENTRY_RULES_VERSION and any(
-            path.mva or path.parts == ("data",) for path in paths
-        )
-        if (upgrade and is_outdated) or self._may_compute_differently(paths, former):
+        if self._may_compute_differently(paths, former):
             return None
         return {**found, "shape": shape.key}
 

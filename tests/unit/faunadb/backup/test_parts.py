@@ -79,7 +79,7 @@ def forge_part(content: bytes, **overrides: int | str) -> tuple[Part, bytes]:
     """
     block = zstandard.ZstdCompressor().compress(content)
     part = Part(
-        name="data-00001.zst",
+        name="data-00001-0a1b2c3d.zst",
         pairs=1,
         bytes=max(1, len(content)),
         stored_bytes=len(block),

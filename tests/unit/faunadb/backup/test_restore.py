@@ -252,6 +252,7 @@ def test_restore_does_not_overwrite_a_bootstrapped_member() -> None:
         member_id=MemberId(9),
         incarnation=4,
         incarnation_salt=b"s" * 16,
+        cursor_key=b"k" * 32,
         created_us=0,
         random_bytes=Random(1).randbytes,
     )

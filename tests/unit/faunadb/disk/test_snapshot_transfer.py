@@ -169,6 +169,7 @@ def test_snapshot_of_another_cluster_is_rejected(sender: Storage) -> None:
         nonce=directory.identity.nonce,
         incarnation=1,
         incarnation_salt=b"s" * 16,
+        cursor_key=directory.identity.cursor_key,
     )
     receiver = Receiver(
         storage.disk, SimEngines(storage.disk), foreign, directory.snapshots, describe

@@ -63,6 +63,7 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
             member_id=MemberId(1),
             incarnation=1,
             incarnation_salt=SALT,
+            cursor_key=b"k" * 32,
             created_us=0,
             random_bytes=os.urandom,
         )

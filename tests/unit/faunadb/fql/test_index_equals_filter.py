@@ -18,7 +18,6 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import QueryError
-from faunadb.store import schema
 from faunadb.store.catalog import definitions as catalog_writes
 from faunadb.store.catalog import index_backfill
 from support.fql.real_store import RealStore
@@ -333,27 +332,6 @@ def test_index_equals_filter(rng: Random, build: str) -> None:
     scenario.check()
     scenario.check_pages()
     assert expected == store.data(f'at (Time("{then}")) {{ {query} }}')
-
-
-def test_index_with_earlier_rules_stays_consistent_until_it_is_rebuilt() -> None:
-    """Under the first rules, an array within an `mva` array was a single term."""
-    store = RealStore()
-    with patch.object(schema, "ENTRY_RULES_VERSION", 1):
-        store.schema("update", "collection C { index byTag { terms [mva(.tags)] } }")
-    store.data('[1, 2, 3].forEach(id => C.create({ id: id, tags: ["a", ["b"]] }))')
-    counts = '["a", "b", ["b"]].map(tag => C.byTag(tag).count())'
-    assert [3, 0, 3] == store.data(counts)
-    store.data('C(1)!.delete(); C(2)!.update({ tags: "a" }).id')
-    assert [2, 0, 1] == store.data(counts)
-
-    with patch.object(catalog_writes, "SYNC_BUILD_DOCUMENTS_MAX", 0):
-        store.data("C.definition.update({}).name")
-        assert [2, 0, 1] == store.data(counts), "a large index is not taken out of service"
-        store.schema("update", "collection C { index byTag { terms [mva(.tags)] } }", staged=True)
-        store.data("C.definition.update({}).name")
-        store.build()
-        store.schema("commit")
-    assert [2, 1, 0] == store.data(counts)
 
 
 @pytest.mark.parametrize("together", [True, False])

@@ -1,7 +1,6 @@
 """Tests of the stored form of passwords."""
 
-import hashlib
-
+import bcrypt
 import pytest
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
@@ -11,7 +10,7 @@ from faunadb.model.schema import ROOT, SystemCollection
 from support.fql.engine_store import EngineStore
 
 SALT = b"s" * 16
-SCRYPT = SALT + hashlib.scrypt(b"sesame", salt=SALT, n=4096, r=8, p=1, dklen=32)
+BCRYPT = bcrypt.hashpw(b"sesame", bcrypt.gensalt(4)).decode()
 CHEAP = Argon2id(salt=SALT, length=32, iterations=1, lanes=1, memory_cost=8).derive_phc_encoded(
     b"sesame"
 )
@@ -51,7 +50,7 @@ def test_password_is_stored_as_a_phc_string(store: EngineStore) -> None:
     assert stored == stored_hash(store)
 
 
-@pytest.mark.parametrize("old", [SCRYPT, CHEAP], ids=["scrypt", "lower cost"])
+@pytest.mark.parametrize("old", [BCRYPT, CHEAP], ids=["bcrypt", "lower cost"])
 def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
     """The caller needs no privilege to write the credential."""
     create_with_hash(store, old)
@@ -68,7 +67,7 @@ def test_login_upgrades_an_older_hash(store: EngineStore, old: object) -> None:
 
 
 def test_upgrade_does_not_restore_a_previous_password(store: EngineStore) -> None:
-    create_with_hash(store, SCRYPT)
+    create_with_hash(store, BCRYPT)
     then = f'Time.epoch({store.now_us}, "microseconds")'
     store.data("Credential.byId(1)!.update({ password: 'new' })")
     changed = stored_hash(store)

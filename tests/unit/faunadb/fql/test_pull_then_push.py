@@ -287,19 +287,3 @@ def test_push_that_changes_a_definition_keeps_its_data(staged: bool) -> None:
     if staged:
         store.schema("commit")
     assert store.data("A.definition.data == { a: [Key(1), null] }")
-
-
-def test_file_of_an_old_role_with_duplicates_keeps_every_grant() -> None:
-    """Such a role can no longer be created, so the test writes it to the store directly."""
-    store = RealStore()
-    store.data('Collection.create({ name: "A" }).name')
-    grants = [{"read": "(.a == 1)", "create": True}, {"read": "x => x.a == 2", "delete": True}]
-    view = store.view()
-    privileges = [{"resource": "A", "actions": actions} for actions in grants]
-    view.catalog.put_definition(SystemCollection.ROLE, 1, {"name": "r", "privileges": privileges})
-    store.commit(view)
-    copy = RealStore()
-    copy.schema("update", pull(store))
-    actions = copy.data('Role.byName("r")!.privileges[0].actions')
-    assert ["read", "create", "delete"] == list(actions)
-    assert [True, True, False] == copy.data(f"[1, 2, 3].map(a => ({actions['read']})({{ a: a }}))")

@@ -14,8 +14,8 @@ from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
-OWN = Identity(b"c" * 16, MemberId(1), b"1" * 16, 1, b"s" * 16)
-OTHER = Identity(b"c" * 16, MemberId(2), b"2" * 16, 1, b"s" * 16)
+OWN = Identity(b"c" * 16, MemberId(1), b"1" * 16, 1, b"s" * 16, b"k" * 32)
+OTHER = Identity(b"c" * 16, MemberId(2), b"2" * 16, 1, b"s" * 16, b"k" * 32)
 TWO_VOTERS = Configuration(
     voters=(Peer(MemberId(1), "a", b"1" * 16), Peer(MemberId(2), "b", b"2" * 16)),
     highest_member_id=MemberId(3),

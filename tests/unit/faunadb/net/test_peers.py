@@ -90,7 +90,7 @@ class Host:
         self.handler = RecordingHandler()
         self.id = MemberId(number)
         nonce = nonce or bytes([number]) * 16
-        self.identity = Identity(bytes.fromhex(cluster), self.id, nonce, 1, salt)
+        self.identity = Identity(bytes.fromhex(cluster), self.id, nonce, 1, salt, b"k" * 32)
         self.network = PeerNetwork(
             identity=self.identity,
             name="localhost:0",
@@ -460,13 +460,11 @@ async def test_transfer_ends_when_the_receiver_is_removed(folder: Path) -> None:
 
 @pytest.mark.parametrize(
     ("announced", "window"),
-    [(None, WINDOW_CHUNKS), (b"", 3), (b"\x02", 2), (b"\xff", WINDOW_CHUNKS)],
+    [(None, WINDOW_CHUNKS), (b"\x00", 1), (b"\x02", 2), (b"\xff", WINDOW_CHUNKS)],
 )
 async def test_one_window_of_chunks_is_sent_without_acknowledgement(
     folder: Path, monkeypatch: pytest.MonkeyPatch, announced: bytes | None, window: int
 ) -> None:
-    """A receiver of an earlier version announces no window, and can buffer three chunks."""
-
     def encode(offset: int, data: bytes = b"") -> bytes:
         return encode_chunk(offset, announced if len(data) == 1 and announced is not None else data)
 

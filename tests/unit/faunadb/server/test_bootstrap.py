@@ -163,27 +163,27 @@ def test_inspection_reports_a_corrupt_log(settings: MemberSettings) -> None:
     assert "member" == report["state"]
 
 
-def test_cursor_key_is_random_unless_the_directory_comes_from_an_earlier_version(
+def test_cursor_key_is_random_for_a_new_cluster_and_copied_by_a_joining_member(
     settings: MemberSettings,
     tmp_path: Path,
 ) -> None:
-    def key(opener: DirectoryOpener, root_secret: str) -> bytes:
-        opener.root_secret = root_secret
+    def key(opener: DirectoryOpener) -> bytes:
         directory, _ = opener.open() or opener.bootstrap()
         directory.close()
         return directory.identity.cursor_key
 
     openers = [
         DirectoryOpener(dataclasses.replace(settings, data_dir=tmp_path / str(number)))
-        for number in range(4)
+        for number in range(3)
     ]
-    for opener in openers[2:]:
-        opener.join(b"s" * 16, b"")
+    openers[2].join(b"s" * 16, b"k" * 32)
 
-    keys = [key(opener, "first") for opener in openers]
-    later_keys = [key(opener, "rotated") for opener in openers]
+    keys = [key(opener) for opener in openers]
+    later_keys = [key(opener) for opener in openers]
     for opener in openers:
         opener.files.close()
 
-    assert (3, keys[2], {32}) == (len(set(keys)), keys[3], set(map(len, keys)))
+    assert keys[0] != keys[1]
+    assert b"k" * 32 == keys[2]
+    assert {32} == set(map(len, keys))
     assert keys == later_keys

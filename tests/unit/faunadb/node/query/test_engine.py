@@ -43,20 +43,16 @@ def test_typechecked_query_returns_static_type(engine: QueryEngine) -> None:
     assert (400, "") == (rejected.http_status, rejected.static_type)
 
 
-def test_query_encoding_is_compatible_with_previous_version() -> None:
-    """New fields come last, so an old member ignores them and a new member uses their defaults."""
-    last = (
-        *("typecheck_unspecified", "is_probe", "tenant", "source", "max_staleness_ms"),
-        *("export", "is_import"),
-    )
-    names = [name for name in Query.__struct_fields__ if name not in last]
+def test_field_can_be_appended_to_the_query_encoding() -> None:
+    """During an upgrade, an old member ignores the field and a new member uses its default."""
+    fields = [(name, Any) for name in Query.__struct_fields__]
+    next_type = msgspec.defstruct("Query", [*fields, ("added", int, 7)], array_like=True)
     query = Query(b"1", typecheck_unspecified=True)
-    assert [*names, *last] == list(Query.__struct_fields__)
-    fields = msgspec.msgpack.decode(msgspec.msgpack.encode(query))
-    old_type = msgspec.defstruct("Query", [(name, Any) for name in names], array_like=True)
-    assert b"1" == msgspec.msgpack.decode(msgspec.msgpack.encode(fields), type=old_type).body
-    older = msgspec.msgpack.encode(fields[: len(names)])
-    assert not msgspec.msgpack.decode(older, type=Query).typecheck_unspecified
+
+    received = msgspec.msgpack.decode(msgspec.msgpack.encode(query), type=next_type)
+
+    assert 7 == msgspec.structs.asdict(received)["added"]
+    assert query == msgspec.msgpack.decode(msgspec.msgpack.encode(received), type=Query)
 
 
 def test_environment_requires_admin_or_server_role(engine: QueryEngine) -> None:

@@ -1,12 +1,10 @@
 """Tests for state metadata, worker number leases, ID generation and idempotency records."""
 
-import msgspec
 import pytest
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse, RequestId, Transaction
 from faunadb.model.schema import SystemCollection
-from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ids import EPOCH_MS, SHARES, IdSource
 from faunadb.store.keyspace.keys import document_prefix
 from faunadb.store.keyspace.mvcc import DELETED
@@ -26,7 +24,6 @@ from faunadb.store.replicated.metadata import (
 )
 from faunadb.store.writes.effects import Effects, ReadSet
 from support.store import MemoryKeyValue
-from support.store.harness import StoreHarness
 
 
 def test_metadata_round_trips() -> None:
@@ -150,17 +147,3 @@ def test_request_id_window_is_two_minutes_back_and_one_ahead() -> None:
 
     assert [False, True, True, False] == [is_in_window(id_, now, now) for id_ in ids]
     assert [False, True, True, True] == [is_in_window(id_, now, now + 2 * second) for id_ in ids]
-
-
-def test_missing_size_counter_is_recounted() -> None:
-    """The result is what the other members have counted entry by entry."""
-    harness = StoreHarness()
-    harness.define(1024, {"name": "A"})
-    record = harness.machine.record
-    with harness.kv.write() as writer:
-        writer.put_many(
-            [metadata_pair(msgspec.structs.replace(record, stored_bytes=0, key_bytes=0))]
-        )
-
-    assert record.stored_bytes > 0
-    assert record == StateMachine(harness.kv).record
