@@ -46,7 +46,6 @@ jobs:
             ca-certificates git make procps python3 python3-pip python3-venv zstd
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0  # the upgrade tests build an earlier commit
           persist-credentials: false
       - uses: ./.github/actions/tools
         with:

@@ -1,4 +1,4 @@
-"""A rolling upgrade from the previous version's image, and a restore of that version's backup."""
+"""A rolling upgrade to the next version's image, and a restore of a backup from before it."""
 
 import json
 from pathlib import Path
@@ -13,25 +13,25 @@ from devcluster.providers.local.node import Node
 from fauna_client import fql
 from faunadb.backup.manifest import MANIFEST
 from faunadb.model.codec import FEATURE_LEVEL
-from support import previous_version
 from support.e2e.backups import BackupEnv, backup_env, take_retained_backup
 from support.e2e.documents import assert_documents_intact
 from support.e2e.restores import POLL_INTERVAL_S, TIMEOUT_S, Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.topology import FAST_UPDATES, Topology, pod_uids, under_load
+from support.next_version import NEXT_LEVEL, write_next_version
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 MEGABYTES = 5
 
 
 @pytest.fixture
-def previous_image(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Image:
-    """The database image of the previous version, loaded into every node."""
+def next_image(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Image:
+    """The database image of the next version, loaded into every node."""
     machines = kubernetes.machines.nodes.values() if kubernetes.machines else ()
     nodes = [node for node in machines if isinstance(node, Node)]
     if not nodes:
         raise Unavailable("This cluster cannot load another image. Set FAUNA_TEST_PROVIDER=local.")
-    image = ensure_image("faunadb", previous_version.export(tmp_path_factory.mktemp("previous")))
+    image = ensure_image("faunadb", write_next_version(tmp_path_factory.mktemp("next")))
     for node in nodes:
         node.load(image.archive)
     return image
@@ -55,10 +55,10 @@ def feature_level(env: BackupEnv) -> int:
 
 
 def test_upgrade_under_load_and_restore_of_earlier_backup(
-    kubernetes: Cluster, namespace: str, previous_image: Image, tmp_path: Path
+    kubernetes: Cluster, namespace: str, next_image: Image, tmp_path: Path
 ) -> None:
-    """The previous version makes the backup and archives the log up to the restore's target."""
-    spec = {"image": image_spec(previous_image.reference), "updateStrategy": FAST_UPDATES}
+    """The current version makes the backup and archives the log up to the restore's target."""
+    spec = {"image": image_spec(kubernetes.images["faunadb"]), "updateStrategy": FAST_UPDATES}
     with backup_env(kubernetes, namespace, tmp_path, **spec) as env:
         database, topology = env.database, Topology(env.database)
         topology.await_template()
@@ -76,16 +76,16 @@ def test_upgrade_under_load_and_restore_of_earlier_backup(
                 seconds_max=TIMEOUT_S,
                 every=POLL_INTERVAL_S,
             )
-            assert previous_version.FEATURE_LEVEL == feature_level(env)
+            assert FEATURE_LEVEL == feature_level(env)
 
-            topology.edit(image=image_spec(kubernetes.images["faunadb"]))
+            topology.edit(image=image_spec(next_image.reference))
             topology.await_true(
                 "the rollout", lambda: not before.items() & pod_uids(topology).items()
             )
             topology.await_stable(3)
             workload.run_until(writes=200)
         assert [] == workload.client_failures()
-        assert FEATURE_LEVEL == feature_level(env)
+        assert NEXT_LEVEL == feature_level(env)
 
         restores = Restores(database)
         restores.create("back", {"backupName": base, "targetTime": format_target_time(target_ts)})

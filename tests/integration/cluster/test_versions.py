@@ -1,63 +1,23 @@
 """A rolling upgrade to a version whose leader writes entries that the old version cannot read."""
 
-import os
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from faunadb.model.codec import FEATURE_LEVEL
-from mutation.model import Mutation, apply_mutation, copy_database
+from support.next_version import NEXT_LEVEL, next_version_environment
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
 OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
-CHECKOUT = Path(__file__).parents[3]
-NEXT_LEVEL = FEATURE_LEVEL + 1
-CHANGES = [  # a higher feature level, and a new entry type proposed every second
-    ("model/codec.py", f"\nFEATURE_LEVEL = {FEATURE_LEVEL}", f"\nFEATURE_LEVEL = {NEXT_LEVEL}"),
-    (
-        "model/codec.py",
-        "Command = (\n",
-        (
-            "class Remark(msgspec.Struct, frozen=True, tag=99, array_like=True):\n"
-            "    text: str\n\n\n"
-            "Command = (\n    Remark |\n"
-        ),
-    ),
-    ("state_machine.py", "    HashPoint,\n", "    HashPoint,\n    Remark,\n"),
-    (
-        "state_machine.py",
-        "            case HashPoint():\n",
-        (
-            "            case Remark():\n                return NoopApplied(index)\n"
-            "            case HashPoint():\n"
-        ),
-    ),
-    ("node/member.py", "codec import BATCH_", "codec import Remark, BATCH_"),
-    (
-        "node/member.py",
-        "        if level is not None:\n",
-        (
-            f"        if self.state.feature_level >= {NEXT_LEVEL}:\n"
-            "            self.leadership.propose(Remark('new'))\n"
-            "        if level is not None:\n"
-        ),
-    ),
-]
 
 
 @pytest.fixture(scope="module")
 def next_version(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """The environment variables that make `faunadb` run the patched next version."""
-    copy = copy_database(CHECKOUT, tmp_path_factory.mktemp("later"))
-    for file, old, new in CHANGES:
-        apply_mutation(
-            Mutation(name="the next version", file=file, old=old, new=new, test=""), copy
-        )
-    return {"PYTHONPATH": f"{copy}:{os.environ.get('PYTHONPATH', '')}"}
+    return next_version_environment(tmp_path_factory.mktemp("next"))
 
 
 @pytest.fixture
