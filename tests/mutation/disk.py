@@ -4,6 +4,7 @@ from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/disk"
 FAIL_EVERY_OPERATION = f"{TESTS}/test_faults.py::test_fail_every_operation"
+FORMATS = "tests/unit/faunadb/test_format_versions.py"
 
 MUTATIONS = (
     Mutation(
@@ -266,6 +267,22 @@ MUTATIONS = (
         new="        except LookupError as error:\n            if engine is not None:\n",
         test=f"{TESTS}/test_crash_marker.py::test_state_that_cannot_be_opened_is_rebuilt",
         fails_with="Corrupt",
+    ),
+    Mutation(
+        name="directory in another format is opened",
+        file="disk/marker_files.py",
+        old=", version, FORMAT_VERSION)",
+        new=", version, version)",
+        test=f"{FORMATS}::test_member_refuses_a_file_in_another_format[IDENTITY-earlier]",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="state in another format is rebuilt",
+        file="disk/recovery.py",
+        old="if isinstance(error, UnsupportedFormat):",
+        new="if False:",
+        test=f"{FORMATS}::test_member_refuses_a_file_in_another_format[state-later]",
+        fails_with="Failed",
     ),
     Mutation(
         name="corrupt snapshot is offered again",

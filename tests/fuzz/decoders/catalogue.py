@@ -31,7 +31,14 @@ from faunadb.disk.snapshots import Manifest, decode_manifest, encode_manifest
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, WalLimits, segment_path
-from faunadb.errors import Corrupt, InvalidRequest, Malformed, OutcomeUnknown, QueryError
+from faunadb.errors import (
+    Corrupt,
+    InvalidRequest,
+    Malformed,
+    OutcomeUnknown,
+    QueryError,
+    UnsupportedFormat,
+)
 from faunadb.fql.compile import compile_query
 from faunadb.fql.fsl.parser import parse_schema
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
@@ -282,6 +289,7 @@ def peer_frame(kind: net.FrameType, body: bytes) -> bytes:
 # the errors that `faunadb.api.admin` handles
 JSON_ERRORS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 REQUEST_ERRORS = (InvalidRequest, QueryError)
+FILE_ERRORS = (Malformed, UnsupportedFormat)
 DECODERS = [
     Decoder(
         "peer: frames",
@@ -342,7 +350,7 @@ DECODERS = [
     ),
     Decoder("wal: frame data", wal.decode_data, [DATA]),
     Decoder("wal: mirror frame", wal.decode_mirror, [wal.encode_mirror(STATE)]),
-    Decoder("wal: header", wal.decode_header, [bytes(wal.encode_header(HEADER))]),
+    Decoder("wal: header", wal.decode_header, [bytes(wal.encode_header(HEADER))], FILE_ERRORS),
     Decoder(
         "wal: segment with valid frames",
         lambda block: scan_segment(header_block() + build_valid_frames(block)),
@@ -355,7 +363,7 @@ DECODERS = [
         [build_valid_frames(describe_frames((0, b"\0", DATA)))],
         (Corrupt,),
     ),
-    Decoder("snapshot: manifest", decode_manifest, [encode_manifest(MANIFEST)]),
+    Decoder("snapshot: manifest", decode_manifest, [encode_manifest(MANIFEST)], FILE_ERRORS),
     Decoder(
         "marker file: with valid checksum",
         lambda block: decode_marker(
@@ -369,6 +377,7 @@ DECODERS = [
         "marker file",
         partial(decode_marker, b"FaunaSNP", Manifest),
         [encode_marker(b"FaunaSNP", MANIFEST)],
+        FILE_ERRORS,
     ),
     Decoder(
         "worker: jobs",

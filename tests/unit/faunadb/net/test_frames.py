@@ -81,7 +81,7 @@ def test_hello_round_trip() -> None:
         ({"to": 0}, None),
         ({"incarnation_salt": b""}, None),
         ({"member_id": 4}, None),
-        ({"wire_version": 2}, RejectReason.WRONG_VERSION),
+        ({"wire_version": frames.WIRE_VERSION + 1}, RejectReason.WRONG_VERSION),
         ({"cluster_id": b"x" * 16}, RejectReason.WRONG_CLUSTER),
         ({"incarnation": 2}, RejectReason.WRONG_INCARNATION),
         ({"incarnation_salt": b"x" * 16}, RejectReason.WRONG_INCARNATION),
