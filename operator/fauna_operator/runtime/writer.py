@@ -119,7 +119,7 @@ class ResourceWriter:
         keys = ("name", "namespace", "uid", *(() if force else ("resourceVersion",)))
         metadata = {key: self.resource["metadata"][key] for key in keys}
         patch = {
-            "apiVersion": self.resource["apiVersion"],
+            "apiVersion": names.API_VERSION,
             "kind": self.resource["kind"],
             "metadata": {**metadata, **fields},
         }
