@@ -37,9 +37,7 @@ class Machines:
 
 @dataclass(frozen=True)
 class Cluster:
-    """A running Kubernetes cluster. `logs` is the folder with its daemons' logs, if there is
-    one.
-    """
+    """A running Kubernetes cluster. `logs` is the folder with its daemons' logs, or None."""
 
     provider: str
     kubeconfig: Path  # JSON, with certificates inside
@@ -103,9 +101,7 @@ class Cluster:
         return found
 
     def make_namespace(self, name: str) -> None:
-        """Create a namespace with the restricted Pod Security Standard and wait until it can run
-        pods.
-        """
+        """Create a namespace with restricted Pod Security and wait until it can run pods."""
         metadata = {"name": name, "labels": RESTRICTED}
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
         accounts = f"/api/v1/namespaces/{name}/serviceaccounts?fieldSelector=metadata.name=default"

@@ -19,9 +19,7 @@ class FaultyNode(Protocol):
         ...
 
     def launch(self, name: str, module: str, *arguments: str) -> None:
-        """Start a Python module from `tests/` in the background, in the node's network
-        namespace.
-        """
+        """Start a Python module of `tests/` in the background, on the node's network."""
         ...
 
     def freeze(self, *, frozen: bool) -> None:

@@ -39,9 +39,7 @@ def down(folder: Path) -> None:
 
 
 def is_complete(folder: Path) -> bool:
-    """Return whether the cluster started from `folder` is running. An existing cluster always
-    is.
-    """
+    """Return whether the cluster of `folder` is running. An existing cluster always is."""
     if (ledger := Ledger.load(folder)) is not None:
         return local.is_complete(local.LocalCluster(ledger.layout))
     return kind.saved_configuration(folder) is None or kind.is_complete(folder)
@@ -77,9 +75,7 @@ def started_here(folder: Path, nodes: int) -> Cluster:
 
 
 def named(folder: Path) -> Cluster:
-    """Return the existing cluster in `FAUNA_TEST_KUBECONFIG`, which must be able to pull the
-    images.
-    """
+    """Return the cluster in `FAUNA_TEST_KUBECONFIG`, which must be able to pull the images."""
     pairs = [each.partition("=")[::2] for each in os.environ.get(IMAGES, "").split(",") if each]
     images = dict(pairs)
     if missing := [target for target in TARGETS if target not in images]:

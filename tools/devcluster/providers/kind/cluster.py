@@ -159,9 +159,7 @@ def configuration(name: str, nodes: int, *, published: bool, image: str = "") ->
 
 
 def reaches_containers() -> bool:
-    """Return whether container addresses are reachable, which they are not when Docker uses a
-    VM.
-    """
+    """Return whether container addresses are reachable. They are not if Docker uses a VM."""
     system = run("docker", "info", "--format", "{{.OperatingSystem}}").strip()
     return platform.system() == "Linux" and system != "Docker Desktop"
 
@@ -210,9 +208,7 @@ def down(folder: Path) -> None:
 
 
 def containers(name: str, narrowed: str = "") -> list[str]:
-    """Return the names of a cluster's node containers, or of those matching the filter
-    `narrowed`.
-    """
+    """Return the names of a cluster's node containers that match the filter `narrowed`."""
     listed = ("docker", "ps", "--all", "--filter", narrowed or f"label={LABEL}={name}")
     return run(*listed, "--format", "{{.Names}}").split()
 

@@ -35,9 +35,7 @@ class KindNode:
         return run("docker", "exec", "--privileged", self.name, *command)
 
     def launch(self, name: str, module: str, *arguments: str) -> None:
-        """Start a helper in a container that shares the node's network, because the node has no
-        Python.
-        """
+        """Start a helper in a container on the node's network. The node has no Python."""
         run(
             *("docker", "run", "--detach", "--name", self._helper_container(name)),
             *("--network", f"container:{self.name}", "--user", "root"),
@@ -79,9 +77,7 @@ class KindNode:
 
 @dataclass(frozen=True, slots=True)
 class KindControl:
-    """The control-plane node, whose daemons are static pods that run while their manifest
-    exists.
-    """
+    """The control-plane node. Each daemon is a static pod that runs while its manifest exists."""
 
     node: KindNode
 

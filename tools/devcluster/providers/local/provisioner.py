@@ -64,9 +64,7 @@ class Provisioner:
     api: Api
 
     def reconcile(self) -> str | None:
-        """Reconcile once. Return None after a change, or else the resource version to watch
-        from.
-        """
+        """Reconcile once. Return the resource version to watch from, or None after a change."""
         claims = self.api.get(CLAIMS)
         volumes = {
             each["metadata"]["name"]: each
