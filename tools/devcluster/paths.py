@@ -11,6 +11,7 @@ from pathlib import Path
 
 PACKAGE = Path(__file__).parent
 REPOSITORY = PACKAGE.parent.parent
+LOCAL_CLUSTERS = Path("/var/lib/fauna-local")
 
 
 def cache() -> Path:

@@ -9,14 +9,13 @@ Note: this module runs before the virtual environment exists, so it uses only th
 import os
 import platform
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from devcluster.commands import succeeds
 from devcluster.failures import Unavailable
-from devcluster.paths import REPOSITORY, cache
-from devcluster.providers.local.layout import BASE
+from devcluster.paths import LOCAL_CLUSTERS, REPOSITORY, cache
 from devcluster.select_provider import CHOSEN, NAMED, Provider, docker_answers, provider
 from devcluster.tool_versions import HELM
 
@@ -50,14 +49,20 @@ class Memory:
 
 def check() -> None:
     """Raise `Unavailable` with one sentence that lists every missing requirement."""
-    chosen = provider()
-    missing = [
-        *missing_access(chosen),
-        *missing_disk(disks(required_space(chosen))),
-        *missing_memory(chosen, memory()),
-    ]
-    if missing:
-        raise Unavailable(f"The development cluster needs {' and '.join(missing)}.")
+    require(missing_requirements(provider()))
+
+
+def require(missing: Iterable[str]) -> None:
+    """Raise `Unavailable` with one sentence that joins the phrases, unless there are none."""
+    if phrases := " and ".join(missing):
+        raise Unavailable(f"The development cluster needs {phrases}.")
+
+
+def missing_requirements(chosen: Provider) -> Iterator[str]:
+    """Yield a phrase for each requirement of the provider that this machine does not meet."""
+    yield from missing_access(chosen)
+    yield from missing_disk(disks(required_space(chosen)))
+    yield from missing_memory(chosen, memory())
 
 
 def missing_access(chosen: Provider) -> Iterator[str]:
@@ -96,7 +101,7 @@ def required_space(chosen: Provider) -> dict[Path, int]:
         compiles = shutil.which("micromamba") is None and not _exists(cache() / "go-work")
         required[cache()] = TOOLS_DISK_BYTES + (GO_BUILD_DISK_BYTES if compiles else 0)
     if chosen is Provider.LOCAL:
-        required[BASE] = CLUSTER_DISK_BYTES
+        required[LOCAL_CLUSTERS] = CLUSTER_DISK_BYTES
     elif chosen is Provider.KIND and _exists(DOCKER_DATA):  # Docker Desktop has a disk of its own.
         required[DOCKER_DATA] = CLUSTER_DISK_BYTES
     return required

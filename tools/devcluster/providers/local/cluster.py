@@ -8,8 +8,6 @@ the processes first.
 """
 
 import contextlib
-import os
-import platform
 import secrets
 import shutil
 import sys
@@ -18,20 +16,22 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from devcluster import requirements
 from devcluster.api import Api
-from devcluster.commands import succeeds, wait_for
+from devcluster.commands import wait_for
 from devcluster.debian import install_missing
 from devcluster.failures import Unavailable
 from devcluster.locks import held
-from devcluster.paths import PACKAGE
+from devcluster.paths import LOCAL_CLUSTERS, PACKAGE
 from devcluster.progress import say, stage
 from devcluster.providers.local import cgroups, network, pki
 from devcluster.providers.local.control import ControlPlane
-from devcluster.providers.local.layout import BASE, CONTROL, Layout, free_octet
+from devcluster.providers.local.layout import CONTROL, Layout, free_octet
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.machine import PRIVATE_FOLDERS, Machine
 from devcluster.providers.local.node import Node
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS, storage_class
+from devcluster.select_provider import Provider
 from devcluster.tool_versions import COREDNS, KUBERNETES, PAUSE
 from devcluster.tools import ensure
 
@@ -107,7 +107,8 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
             running.load(archives)
             return running
         down(folder)
-    require_possible()
+    requirements.require(requirements.missing_access(Provider.LOCAL))
+    install_missing()
     for recipe in (PAUSE, COREDNS, KUBERNETES):
         ensure(recipe)
     with stage(f"starting a cluster of {nodes} nodes"):
@@ -220,37 +221,7 @@ def is_complete(cluster: LocalCluster) -> bool:
 def folders_needed() -> list[str]:
     """Return the host folders that must exist, parents first."""
     paths = [path for path in PRIVATE_FOLDERS if path != "/run"]
-    return [str(BASE), *paths]
-
-
-def require_possible() -> None:
-    """Raise `Unavailable` if this machine cannot run a local cluster."""
-    if platform.system() != "Linux":
-        raise Unavailable(
-            "A local cluster needs Linux: start Docker and install kind, or name a cluster by"
-            " FAUNA_TEST_KUBECONFIG=path."
-        )
-    if os.geteuid() != 0:
-        raise Unavailable(
-            "A local cluster needs root: use sudo, or start Docker and install kind, or name a"
-            " cluster by FAUNA_TEST_KUBECONFIG=path."
-        )
-    install_missing()
-    if not succeeds("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "true"):
-        raise Unavailable(
-            "The kernel does not let this process make namespaces (an unprivileged container?):"
-            " run on a machine or in a privileged container, or name a cluster by"
-            " FAUNA_TEST_KUBECONFIG=path."
-        )
-    if not os.access(cgroups.hierarchies().main, os.W_OK) or read_only(cgroups.hierarchies().main):
-        raise Unavailable(
-            f"{cgroups.hierarchies().main} cannot be written: run on a machine or in a privileged"
-            " container, or name a cluster by FAUNA_TEST_KUBECONFIG=path."
-        )
-
-
-def read_only(path: Path) -> bool:
-    return bool(os.statvfs(path).f_flag & os.ST_RDONLY)
+    return [str(LOCAL_CLUSTERS), *paths]
 
 
 def each_of(nodes: Iterable[Node], act: Callable[[Node], object]) -> None:

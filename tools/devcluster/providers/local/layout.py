@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
-BASE = Path("/var/lib/fauna-local")
+from devcluster.paths import LOCAL_CLUSTERS
+
 OCTETS = range(200, 255)  # 10.200/16 … 10.254/16: seldom used elsewhere
 NODES_MAX = 32
 CONTROL = "control"
@@ -33,7 +34,7 @@ class Layout:
     @property
     def folder(self) -> Path:
         """The cluster's data folder. It is short because socket paths are limited to 108 bytes."""
-        return BASE / self.id
+        return LOCAL_CLUSTERS / self.id
 
     @property
     def starter_cgroup(self) -> str:
