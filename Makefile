@@ -30,7 +30,8 @@ $(CONSOLE): $(shell find console/src) console/bundle.js console/package-lock.jso
 	@$(BIN)/python console/hatch_build.py build
 
 $(VENV)/.installed: pyproject.toml requirements/dev.txt
-	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip)
+	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
+		|| { echo "dev: $(PYTHON) cannot create a virtual environment. Install python3-venv, or set PYTHON to another Python 3.11 or later." >&2; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "dev: installing the packages of requirements/dev.txt"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt

@@ -1,37 +1,34 @@
-"""The stage runner behind `make test-fast`, `make test` and `make test-extended`.
+"""The stages of `make test-fast`, `make test` and `make test-extended`.
 
-Usage: `python tools/run_tests.py NAME...`, where a name is a suite or a stage. Every stage
-runs, even
-after an earlier one has failed, and a summary follows. The exit status is 1 if any stage failed.
-Output is shown as it arrives and is also saved in `.run/logs/STAGE.log`.
+The Makefile calls `python tools/run_tests.py NAME...`, where a name is a suite or a stage, and sets
+PYTHONPATH for it. The exit status is 1 if any stage failed. With `CI=true`, a stage that cannot run
+or that skips a test has failed. The output of a stage is saved in `.run/logs/STAGE.log`.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
 
 import os
-import shlex
-import subprocess
 import sys
-import time
-from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).parent.parent
+from devcluster.select_provider import CHOSEN, NAMED
+from prerequisites import missing_cluster, missing_programs
+from stage_runner import REPORT, ROOT, Command, Stage, run_stages
+
 PYTHON = ".venv/bin/python"
-PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10")
+PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10", f"--junitxml={REPORT}")
 # A unit test that hangs prints every thread's stack and fails, instead of blocking later stages.
 UNIT_OPTIONS = (
     *("-n", "auto"),
     *("-o", "faulthandler_timeout=600", "-o", "faulthandler_exit_on_timeout=true"),
 )
+NEW_EXAMPLES = "--hypothesis-profile=random"
 COVERAGE_FILE = ".run/coverage.json"
 WITH_COVERAGE = (
     *("-m", "slipcover", "--branch", "--json", "--out", COVERAGE_FILE),
     *("--source", f"{ROOT}/database,{ROOT}/operator"),  # absolute: some tests change directory
 )
-
-Command = Sequence[str]
 
 
 @dataclass(frozen=True)
@@ -96,85 +93,56 @@ def _pytest(stage: str, *options: str, wrapper: Command = ()) -> Command:
     return (PYTHON, *wrapper, *PYTEST, *options, *SELECTIONS[stage].arguments)
 
 
-STAGES: dict[str, list[Command]] = {
-    "dev": [("make", "--no-print-directory", "dev")],
-    "tools": [("make", "--no-print-directory", "tools")],
-    "check": [
-        (PYTHON, "-m", "ruff", "format", "--check", "."),
-        (PYTHON, "-m", "ruff", "check", "."),
-        (PYTHON, "-m", "mypy"),
-        (PYTHON, "console/hatch_build.py", "check"),
-        (".venv/bin/lint-imports", "--no-cache"),
-        (PYTHON, "tools/unselected_tests.py"),
-    ],
-    "docs": [(PYTHON, "-m", "mkdocs", "build", "--strict")],
-    "unit": [_pytest("unit", *UNIT_OPTIONS)],
-    "unit-coverage": [
-        _pytest("unit", *UNIT_OPTIONS, wrapper=WITH_COVERAGE),
-        (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
-    ],
-    "sim": [
-        (PYTHON, "-m", "faunadb_sim", "--jobs", "2", "--seeds", os.environ.get("SEEDS", "40")),
-        _pytest("sim", "-n", "2"),
-    ],
-    "mutation": [(PYTHON, "-m", "mutation")],
-    **{name: [_pytest(name)] for name in ("process", "e2e")},
-    **{name: [_pytest(name, "--hypothesis-profile=random")] for name in EXTENDED},
+def _process(stage: str, *options: str) -> Stage:
+    return Stage([_pytest(stage, *options)], missing_programs, is_exclusive=True)
+
+
+def _e2e(stage: str, *options: str) -> Stage:
+    # Some tests need the local provider. A user who chooses another one accepts their absence.
+    may_skip = bool(os.environ.get(NAMED) or os.environ.get(CHOSEN) == "kind")
+    return Stage([_pytest(stage, *options)], missing_cluster, is_exclusive=True, may_skip=may_skip)
+
+
+STAGES = {
+    "dev": Stage([("make", "--no-print-directory", "dev")]),
+    "tools": Stage([("make", "--no-print-directory", "tools")], missing_cluster),
+    "check": Stage(
+        [
+            (PYTHON, "-m", "ruff", "format", "--check", "."),
+            (PYTHON, "-m", "ruff", "check", "."),
+            (PYTHON, "-m", "mypy"),
+            (PYTHON, "console/hatch_build.py", "check"),
+            (".venv/bin/lint-imports", "--no-cache"),
+            (PYTHON, "tools/unselected_tests.py"),
+        ]
+    ),
+    "docs": Stage([(PYTHON, "-m", "mkdocs", "build", "--strict")]),
+    "unit": Stage([_pytest("unit", *UNIT_OPTIONS)]),
+    "unit-coverage": Stage(
+        [
+            _pytest("unit", *UNIT_OPTIONS, wrapper=WITH_COVERAGE),
+            (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
+        ],
+        is_exclusive=True,
+    ),
+    "sim": Stage(
+        [
+            (PYTHON, "-m", "faunadb_sim", "--jobs", "2", "--seeds", os.environ.get("SEEDS", "40")),
+            _pytest("sim", "-n", "2"),
+        ]
+    ),
+    "mutation": Stage([(PYTHON, "-m", "mutation")]),
+    "process": _process("process"),
+    "e2e": _e2e("e2e"),
+    "extended-unit": Stage([_pytest("extended-unit", NEW_EXAMPLES)]),
+    "extended-process": _process("extended-process", NEW_EXAMPLES),
+    **{name: _e2e(name, NEW_EXAMPLES) for name in EXTENDED if name.startswith("extended-e2e")},
 }
 SUITES = {
     "test-fast": ["dev", "check", "unit"],
     "test": ["dev", "check", "docs", "tools", "unit-coverage", "sim", "mutation", "process", "e2e"],
     "test-extended": ["dev", "tools", *EXTENDED],
 }
-
-
-def run_command(command: Command, log: Path) -> bool:
-    """Run a command, copy its output to stdout and append it to `log`. Return True on success."""
-    environment = {
-        **os.environ,
-        "PYTHONPATH": f"{ROOT}/database:{ROOT}/operator:{ROOT}/tools:{ROOT}/tests",
-        "PYTHONUNBUFFERED": "1",
-    }
-    environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or a member compiles itself at each start
-    # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
-    with log.open("ab") as output, log.open("rb") as reader:
-        reader.seek(0, os.SEEK_END)
-        try:
-            process = subprocess.Popen(
-                command, cwd=ROOT, env=environment, stdout=output, stderr=subprocess.STDOUT
-            )
-        except FileNotFoundError:
-            print(f"{command[0]} does not exist; run `make dev` first", flush=True)
-            return False
-        with process:
-            while True:
-                status = process.poll()
-                sys.stdout.buffer.write(reader.read())
-                sys.stdout.flush()
-                if status is not None:
-                    return status == 0
-                time.sleep(0.1)
-
-
-def run_stages(stages: Mapping[str, Sequence[Command]], logs: Path) -> bool:
-    """Run every command of every stage and print a summary. Return True if all succeeded."""
-    logs.mkdir(parents=True, exist_ok=True)
-    summary, failed, total_s = [], [], 0.0
-    for name, commands in stages.items():
-        began, log, results = time.monotonic(), logs / f"{name}.log", []
-        log.write_bytes(b"")
-        for command in commands:
-            print(f"== {name}: {shlex.join(command)[:100]}", flush=True)
-            results.append(run_command(command, log))
-        seconds = time.monotonic() - began
-        total_s += seconds
-        outcome = "passed" if all(results) else f"FAILED, see {os.path.relpath(log)}"
-        summary.append(f"{name:22} {seconds:6.0f} s  {outcome}")
-        if not all(results):
-            failed.append(name)
-    outcome = f"FAILED: {', '.join(failed)}" if failed else "passed"
-    print("\n== summary", *summary, f"{'total':22} {total_s:6.0f} s  {outcome}", sep="\n")
-    return not failed
 
 
 def main(arguments: list[str]) -> int:
@@ -185,8 +153,9 @@ def main(arguments: list[str]) -> int:
             f"usage: run_tests.py NAME...\nnames: {', '.join([*SUITES, *STAGES])}", file=sys.stderr
         )
         return 64
+    stages, strict = {name: STAGES[name] for name in names}, os.environ.get("CI") == "true"
     try:
-        return 0 if run_stages({name: STAGES[name] for name in names}, ROOT / ".run/logs") else 1
+        return 0 if run_stages(stages, ROOT / ".run/logs", strict=strict) else 1
     except KeyboardInterrupt:
         print("interrupted; `make down` removes any cluster that is left", file=sys.stderr)
         return 130

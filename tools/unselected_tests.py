@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from run_tests import ROOT, SELECTIONS, STAGES, SUITES
+from run_tests import SELECTIONS, STAGES, SUITES
+from stage_runner import ROOT
 
 
 def is_selected(path: Path, markers: set[str]) -> bool:
     """Return whether either suite runs a test, given its file (relative to ROOT) and markers."""
     stages = [*SUITES["test"], *SUITES["test-extended"]]
-    commands = [tuple(command) for stage in stages for command in STAGES[stage]]
+    commands = [tuple(command) for stage in stages for command in STAGES[stage].commands]
     return any(
         selection.includes(path, markers)
         and any(command[-len(selection.arguments) :] == selection.arguments for command in commands)

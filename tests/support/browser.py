@@ -5,7 +5,6 @@ request to another origin fails the test.
 """
 
 import contextlib
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -13,6 +12,7 @@ from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, 
 
 from devcluster.debian import install_missing
 from devcluster.tool_versions import BROWSER_PACKAGES
+from prerequisites import installed_browser
 
 TIMEOUT_MS = 60_000
 LOOPBACK_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"
@@ -24,7 +24,7 @@ def chromium() -> Iterator[Browser]:
 
     Note: Playwright runs an event loop in this thread, so `asyncio.run` fails inside the context.
     """
-    if not (program := shutil.which("chromium") or shutil.which("google-chrome")):
+    if not (program := installed_browser()):
         install_missing(BROWSER_PACKAGES)
         [program] = BROWSER_PACKAGES
     expect.set_options(timeout=TIMEOUT_MS)

@@ -16,7 +16,7 @@ from devcluster.archives import Entry, layer_of, rewrite_layer, write_image
 from devcluster.commands import run, succeeds
 from devcluster.failures import Unavailable
 from devcluster.locks import held
-from devcluster.paths import cache
+from devcluster.paths import REPOSITORY, cache
 from devcluster.tool_versions import (
     BASE,
     COREDNS_FROM_SOURCE,
@@ -180,8 +180,8 @@ BUILDERS: dict[Recipe, Builder] = {
 
 
 def _pip() -> tuple[str, ...]:
-    """Return the command for this interpreter's pip, or else for Debian's."""
-    for python in (sys.executable, "/usr/bin/python3"):
+    """Return the command for this interpreter's pip, the virtual environment's, or Debian's."""
+    for python in (sys.executable, str(REPOSITORY / ".venv/bin/python"), "/usr/bin/python3"):
         if succeeds(python, "-m", "pip", "--version"):
             return (python, "-m", "pip", "--disable-pip-version-check")
     raise Unavailable("There is no pip: run `apt-get install python3-pip` and try again.")

@@ -13,11 +13,15 @@ from pathlib import Path
 from devcluster.builders import BUILD_SECONDS_MAX, environment
 from devcluster.commands import run
 from devcluster.failures import CommandFailed, Unavailable
+from devcluster.locks import held
 from devcluster.progress import stage
 from devcluster.tool_versions import LOCAL_PACKAGES, TEST_PACKAGES
 
 EVERYTHING = {**TEST_PACKAGES, **LOCAL_PACKAGES}
 INSTALL = ("install", "--no-install-recommends", "--no-remove")
+APT_GET = Path("/usr/bin/apt-get")
+# Other distributions and other builds of Python provide these without Debian's marker files.
+OPTIONAL = frozenset({"ca-certificates", "python3-pip", "python3-venv"})
 
 
 def missing_packages(packages: Mapping[str, str]) -> list[str]:
@@ -25,18 +29,36 @@ def missing_packages(packages: Mapping[str, str]) -> list[str]:
     return sorted({name for path, name in packages.items() if not Path(path).exists()})
 
 
+def unobtainable_packages(packages: Mapping[str, str]) -> list[str]:
+    """Return the required packages that are missing and that this process cannot install."""
+    if _can_install():
+        return []
+    return [name for name in missing_packages(packages) if name not in OPTIONAL]
+
+
 def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
     """Install the missing packages. Raises `Unavailable`, naming the command, if that fails."""
+    if missing := unobtainable_packages(packages):
+        if not APT_GET.exists():
+            raise Unavailable(
+                f"These programs are missing and there is no apt-get: install {', '.join(missing)}."
+            )
+        command = " ".join(("apt-get", *INSTALL, *missing))
+        raise Unavailable(f"Debian packages are missing: run `{command}` as root, then again.")
+    if _can_install() and missing_packages(packages):
+        with held("apt"):  # `apt-get update` fails if another one is running.
+            _install(packages)
+
+
+def _can_install() -> bool:
+    return os.geteuid() == 0 and APT_GET.exists()
+
+
+def _install(packages: Mapping[str, str]) -> None:
     missing = missing_packages(packages)
-    if not missing:
+    if not missing:  # Another process has installed them while this one waited.
         return
     command = " ".join(("apt-get", *INSTALL, *missing))
-    if os.geteuid() != 0:
-        raise Unavailable(f"Debian packages are missing: run `{command}` as root, then again.")
-    if not Path("/usr/bin/apt-get").exists():
-        raise Unavailable(
-            f"These programs are missing and there is no apt-get: install {', '.join(missing)}."
-        )
     try:
         with stage("updating the Debian package index"):
             _apt("update")

@@ -27,6 +27,7 @@ from support.process.cluster import (
     wait_until,
 )
 from support.process.load import load
+from support.process.markers import needs_root
 from support.s3 import S3Server, s3_server
 
 pytestmark = pytest.mark.process
@@ -446,6 +447,7 @@ def run_measured(args: list[str], tmp_path: Path) -> tuple[dict[str, Any], int]:
     return parse_result(completed), int(peak.read_text())
 
 
+@needs_root
 def test_backup_guide_commands_work(tmp_path: Path) -> None:
     """Run the commands of `docs/how-to/backup-without-kubernetes.md`."""
     output = run_page("how-to/backup-without-kubernetes.md", tmp_path)

@@ -18,8 +18,9 @@ from playwright.sync_api import Browser, Route, expect
 from faunadb.cli.demo import load_demo
 from support.browser import Tab, chromium, console_tab
 from support.process.cluster import SECRET, MemberProcess, cluster, wait_until
+from support.process.markers import needs_browser
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, needs_browser]
 
 MARKUP = '<img src="http://evil.example/x" onerror="alert(1)"><script>alert(1)</script>'
 CODE = '"}); Thing.all().forEach(.delete()); #{abort(1)} \\'

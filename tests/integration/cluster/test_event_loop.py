@@ -22,6 +22,7 @@ from typing import Any
 import pytest
 
 from support.process.cluster import ROOT, SECRET, Cluster, MemberProcess, cluster
+from support.process.markers import needs_root
 from support.process.memory_limit import memory_limit
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
@@ -152,6 +153,7 @@ def test_one_large_transaction(count: int, indexes: str) -> None:
             assert count - 1 == run(member, "Row.all().last()!.n")
 
 
+@needs_root
 def test_data_four_times_the_memory_limit() -> None:
     """Random reads, random updates and full scans run on every member after the load."""
     limit_bytes, document_bytes, batch = 256 * MIB, 8000, 250
@@ -192,6 +194,7 @@ def test_data_four_times_the_memory_limit() -> None:
             assert limit.counter("pgmajfault") > 10_000, "the data was not read from the disk"
 
 
+@needs_root
 def test_guide_updates_and_deletes_a_million_documents(tmp_path: Path) -> None:
     """The commands of the guide run against a member with the memory limit of the examples."""
     page = (ROOT / "docs" / "how-to" / "bulk-changes.md").read_text()

@@ -22,9 +22,10 @@ from faunadb.server.process.exit_codes import IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
 from support.process.cluster import Cluster, MemberProcess, cluster
+from support.process.markers import needs_root
 from support.process.networks import Network, network
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 ROUNDS = int(os.environ.get("MATRIX_ROUNDS", "1"))
 RESTARTS = int(os.environ.get("MATRIX_RESTARTS", "5"))
 SEED = int(os.environ.get("MATRIX_SEED", "1"))

@@ -5,7 +5,9 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.process
+from support.process.markers import needs_root
+
+pytestmark = [pytest.mark.process, needs_root]
 
 
 def test_member_as_pid_1_exits_on_sigterm_during_startup() -> None:

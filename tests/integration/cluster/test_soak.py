@@ -24,9 +24,10 @@ from faunadb.disk.space import MIB
 from integration.backup.test_backup import backup_args, backup_id_args
 from integration.disk.test_small_volumes import BLOB, query, small_cluster
 from support.process.cluster import ROOT, Cluster, MemberProcess, run_program, wait_until
+from support.process.markers import needs_root
 from support.process.shifted_clock import PROGRAM, ShiftedClock
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 SAMPLES = ROOT / ".run" / "logs" / "soak.csv"
 VOLUME_BYTES = 256 * MIB
 DAYS, CYCLE_DAYS, ROUNDS_PER_DAY = 30, 5, 4

@@ -37,6 +37,7 @@ from faunadb.store.writes.effects import Effects, ReadSet
 from support.node import Cluster
 from support.node.cluster import query
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
+from support.process.markers import needs_root
 from support.process.memory_limit import cpu_limit
 
 pytestmark = pytest.mark.process
@@ -287,6 +288,7 @@ def test_login_and_schema_change_succeed_beside_eight_busy_processes(worker: str
 
 @pytest.mark.extended
 @pytest.mark.parametrize("cpus_count", [1, 2])
+@needs_root
 def test_number_of_workers_follows_the_cgroup_cpu_limit(cpus_count: int) -> None:
     """This uses the machine's cgroup version. `test_memory.py` covers the files of both."""
     with cpu_limit(cpus_count) as limit, cluster(1, programs={1: limit.program}) as members:

@@ -20,8 +20,9 @@ from support.process.cluster import (
     free_addresses,
     wait_until,
 )
+from support.process.markers import needs_root
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, needs_root]
 VOLUME_BYTES = 640 * MIB
 DOCUMENTS = 1000
 

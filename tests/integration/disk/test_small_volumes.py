@@ -20,8 +20,9 @@ import pytest
 from faunadb.disk.space import MIB
 from support.process import shifted_clock, short_history
 from support.process.cluster import PROGRAM, Cluster, MemberProcess, Response, cluster, wait_until
+from support.process.markers import needs_root
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, needs_root]
 VOLUME_BYTES = 128 * MIB
 BLOB = "x" * 100_000
 PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on a busy machine

@@ -22,8 +22,9 @@ from pathlib import Path
 import pytest
 
 from support.process.cluster import DIE_WITH_PARENT, ROOT
+from support.process.markers import needs_root
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, needs_root]
 PAGE_S_MAX = 400.0  # a fresh installation may take a minute
 STEP = re.compile(  # the action, the terminal number and the commands
     r"<!-- (?P<what>terminal|stop|start) (?P<number>\d) -->"

@@ -24,9 +24,10 @@ from typing import Any
 import pytest
 
 from support.process.cluster import SECRET, Cluster, MemberProcess, Response, cluster
+from support.process.markers import needs_root
 from support.process.memory_limit import Limit, memory_limit
 
-pytestmark = [pytest.mark.process, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 MIB = 1024 * 1024
 LIMIT_BYTES = 512 * MIB
 ENDLESS = '"' + "a" * 60 + '!".matches("^(a+)+$")'

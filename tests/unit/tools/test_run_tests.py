@@ -1,34 +1,12 @@
-"""Tests of the stage runner and of the check that every test belongs to a suite."""
+"""Tests of the suites, and of the check that every test belongs to a suite."""
 
 from pathlib import Path
 
 import pytest
 
 import run_tests
+from stage_runner import Stage
 from unselected_tests import is_selected
-
-
-def test_failed_stage_does_not_hide_later_stages(
-    tmp_path: Path, capfd: pytest.CaptureFixture[str]
-) -> None:
-    plan = {"first": [("false",), ("echo", "still ran")], "second": [("echo", "also ran")]}
-
-    assert not run_tests.run_stages(plan, tmp_path)
-
-    first, second, total = capfd.readouterr().out.partition("== summary\n")[2].splitlines()
-    assert "FAILED" in first
-    assert second.endswith("passed")
-    assert total.endswith("FAILED: first")
-    assert "still ran\n" == (tmp_path / "first.log").read_text()
-    assert "also ran\n" == (tmp_path / "second.log").read_text()
-
-
-def test_run_succeeds_when_every_command_succeeds(tmp_path: Path) -> None:
-    assert run_tests.run_stages({"only": [("true",)]}, tmp_path)
-
-
-def test_missing_program_fails_its_stage(tmp_path: Path) -> None:
-    assert not run_tests.run_stages({"only": [("no-such-program",)]}, tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -57,3 +35,14 @@ def test_check_notices_a_stage_that_is_dropped_from_its_suite(
     monkeypatch.setitem(run_tests.SUITES, "test", ["unit"])
 
     assert not is_selected(Path("tests/e2e/test_x.py"), {"e2e"})
+
+
+@pytest.mark.parametrize(("ci", "status"), [("", 0), ("false", 0), ("true", 1)])
+def test_stage_that_cannot_run_fails_only_in_ci(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, ci: str, status: int
+) -> None:
+    monkeypatch.setenv("CI", ci)
+    monkeypatch.setattr(run_tests, "ROOT", tmp_path)
+    monkeypatch.setitem(run_tests.STAGES, "e2e", Stage([("true",)], lambda: "root"))
+
+    assert status == run_tests.main(["e2e"])

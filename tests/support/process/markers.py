@@ -1,0 +1,16 @@
+"""Markers for process tests that cannot run on every Linux machine.
+
+The summary of `make test` lists the skipped tests by reason. With `CI=true`, they fail their stage.
+"""
+
+import pytest
+
+from prerequisites import missing_browser, missing_root
+
+
+def _needs(missing: str) -> pytest.MarkDecorator:
+    return pytest.mark.skipif(bool(missing), reason=f"needs {missing}")
+
+
+needs_root = _needs(missing_root())  # for namespaces, mounts and cgroups
+needs_browser = _needs(missing_browser())
