@@ -227,7 +227,14 @@ RECORD_PACKAGES = (
     'cd "$1" && mkdir -p var/lib/dpkg/status.d && for deb in var/cache/apt/archives/*.deb; do '
     'dpkg-deb --field "$deb" > "var/lib/dpkg/status.d/$(dpkg-deb --field "$deb" Package)"; done'
 )
-BASE = Recipe("base", DEBIAN, ("runtime", RECORD_PACKAGES, *RUNTIME_PACKAGES), result="image.tar")
+# Debian's install script would do this. Without it, every process in a pod compiles the standard
+# library again. The bytecode is not validated, because the image resets all modification times.
+COMPILE_LIBRARY = (
+    'chroot "$1" /usr/bin/python3 -m compileall -q --invalidation-mode unchecked-hash'
+    " /usr/lib/python3.11"
+)
+IMAGE_HOOKS = (RECORD_PACKAGES, COMPILE_LIBRARY)
+BASE = Recipe("base", DEBIAN, ("runtime", *IMAGE_HOOKS, *RUNTIME_PACKAGES), result="image.tar")
 WORKSHOP = Recipe(
-    "workshop", DEBIAN, ("build", RECORD_PACKAGES, *WORKSHOP_PACKAGES), result="image.tar"
+    "workshop", DEBIAN, ("build", *IMAGE_HOOKS, *WORKSHOP_PACKAGES), result="image.tar"
 )
