@@ -105,7 +105,11 @@ def _e2e(stage: str, *options: str) -> Stage:
 
 STAGES = {
     "dev": Stage([("make", "--no-print-directory", "dev")]),
-    "tools": Stage([("make", "--no-print-directory", "tools")], missing_cluster),
+    "tools": Stage(
+        [("make", "--no-print-directory", "tools"), (PYTHON, "-m", "devcluster", "build")],
+        missing_cluster,
+        in_background=True,
+    ),
     "check": Stage(
         [
             (PYTHON, "-m", "ruff", "format", "--check", "."),
@@ -134,13 +138,13 @@ STAGES = {
     "mutation": Stage([(PYTHON, "-m", "mutation")]),
     "process": _process("process"),
     "e2e": _e2e("e2e"),
-    "extended-unit": Stage([_pytest("extended-unit", NEW_EXAMPLES)]),
+    "extended-unit": Stage([_pytest("extended-unit", NEW_EXAMPLES)], is_exclusive=True),
     "extended-process": _process("extended-process", NEW_EXAMPLES),
     **{name: _e2e(name, NEW_EXAMPLES) for name in EXTENDED if name.startswith("extended-e2e")},
 }
 SUITES = {
     "test-fast": ["dev", "check", "unit"],
-    "test": ["dev", "check", "docs", "tools", "unit-coverage", "sim", "mutation", "process", "e2e"],
+    "test": ["dev", "tools", "check", "docs", "sim", "mutation", "unit-coverage", "process", "e2e"],
     "test-extended": ["dev", "tools", *EXTENDED],
 }
 

@@ -1,8 +1,8 @@
-"""The commands behind `make run` and `make down`: `python -m devcluster check|up|down|status`.
+"""The commands behind `make run` and `make down`: `python -m devcluster COMMAND`.
 
-`check` verifies the machine's requirements and changes nothing. `up` starts or reuses a three-node
-cluster and deploys a sample database. `down` removes every cluster of this checkout, including what
-an interrupted run left behind.
+`check` verifies the machine's requirements and changes nothing. `build` builds the product's images
+in advance. `up` starts or reuses a three-node cluster and deploys a sample database. `status` lists
+the clusters of this checkout. `down` removes them, including what an interrupted run left behind.
 
 Invariants: `down` needs only the standard library. A test runs the commands that `up` suggests.
 """
@@ -133,6 +133,7 @@ def clusters() -> list[Path]:
 
 COMMANDS: dict[str, Callable[[], None]] = {
     "check": requirements.check,
+    "build": lifecycle.build_images,
     "up": up,
     "down": down,
     "status": status,

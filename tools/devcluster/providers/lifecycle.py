@@ -9,6 +9,7 @@ from devcluster.commands import run
 from devcluster.failures import Unavailable
 from devcluster.images import TARGETS, ensure_images
 from devcluster.providers.kind import cluster as kind
+from devcluster.providers.kind import images as kind_images
 from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
@@ -28,6 +29,15 @@ def up(folder: Path, nodes: int) -> Cluster:
             return kind.up(folder, nodes)
         case Provider.LOCAL:
             return started_here(folder, nodes)
+
+
+def build_images() -> None:
+    """Build the product's images in advance. An existing cluster must already have them."""
+    match provider():
+        case Provider.KIND:
+            kind_images.ensure_images()
+        case Provider.LOCAL:
+            ensure_images()
 
 
 def down(folder: Path) -> None:
