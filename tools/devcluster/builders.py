@@ -48,6 +48,8 @@ from devcluster.tool_versions import (
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 BUILD_SECONDS_MAX = 3 * 3600.0  # kube-local takes 6 min here; another machine may be much slower
+# Omitting inlining and debug information saves about 40% of the compiler's time.
+QUICK_COMPILATION = "-gcflags=all=-l -dwarf=false"
 PAUSE_IMAGE = "docker.io/fauna-local/pause:1"
 BASE_IMAGE = "docker.io/fauna-local/base:1"
 WORKSHOP_IMAGE = "docker.io/fauna-local/workshop:1"
@@ -128,7 +130,15 @@ def build_go_sources(recipe: Recipe, folder: Path) -> None:
 def build_go_program(recipe: Recipe, folder: Path) -> None:
     """Compile a published Go program; its modules are checked against the checksum database."""
     [module] = recipe.ingredients
-    _go("install", "-trimpath", "-ldflags=-s -w", module, folder=folder, programs=folder)
+    _go(
+        "install",
+        "-trimpath",
+        "-ldflags=-s -w",
+        QUICK_COMPILATION,
+        module,
+        folder=folder,
+        programs=folder,
+    )
 
 
 def build_pause(recipe: Recipe, folder: Path) -> None:
