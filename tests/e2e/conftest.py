@@ -29,8 +29,15 @@ SHARED = "shared"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the tests that start their own Kubernetes first, before the shared one exists."""
-    items.sort(key=lambda item: "kubernetes" in getattr(item, "fixturenames", ()))
+    """Start the shared Kubernetes, and then the shared FaunaCluster, as late as possible.
+
+    Both run until the session ends, and use CPU time even when they are idle.
+    """
+
+    def shared_fixtures(item: pytest.Item) -> list[bool]:
+        return [name in getattr(item, "fixturenames", ()) for name in ("kubernetes", "shared")]
+
+    items.sort(key=shared_fixtures)
 
 
 @pytest.fixture

@@ -34,17 +34,17 @@ def driver_query(database: Database, endpoint: str, query: str) -> object:
         return result
 
 
-def test_new_cluster_becomes_ready(installed: Database) -> None:
-    """Three voters run on three nodes, and every endpoint serves the official driver."""
-    installed.create(deploy.manifest(installed.cluster))
+def test_new_cluster_becomes_ready(shared: Members) -> None:
+    """Three voters run on three nodes, and every endpoint serves the official driver.
 
-    print(f"\n{installed.await_ready():.1f} s from apply to Ready")
+    This is the first test that uses the shared cluster, so the cluster has just become Ready.
+    """
+    status, pods = shared.database.status(), shared.database.pods()
 
-    status, pods = installed.status(), installed.pods()
     assert [3, 3, 3] == [status["voters"], status["readyReplicas"], len(pods)]
     assert [True, "Running"] == [status["bootstrapped"], status["phase"]]
     assert 3 == len({pod["spec"]["nodeName"] for pod in pods})
-    assert_every_endpoint_serves(installed)
+    assert_every_endpoint_serves(shared.database)
 
 
 def test_wiped_status_is_rebuilt(members: Members) -> None:

@@ -1,6 +1,8 @@
 """CRD validation on a real API server: the rejected specs and their error messages."""
 
 import json
+import secrets
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,15 @@ def crd(kubernetes: Cluster) -> Cluster:
     kubernetes.kubectl("apply", "--server-side", "-f", str(ROOT / "crds"))
     kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     return kubernetes
+
+
+@pytest.fixture(scope="module")
+def empty_namespace(kubernetes: Cluster) -> Iterator[str]:
+    """A namespace that is shared by the tests that create nothing."""
+    name = f"rejected-{secrets.token_hex(3)}"
+    kubernetes.make_namespace(name)
+    yield name
+    kubernetes.kubectl("delete", "namespace", name, "--wait=false")
 
 
 def manifest(name: str = "orders", **spec: Any) -> str:
@@ -70,10 +81,10 @@ INVALID_SPECS = [
 
 @pytest.mark.parametrize(("spec", "message"), INVALID_SPECS, ids=lambda value: str(value)[:40])
 def test_invalid_spec_is_rejected_on_create(
-    crd: Cluster, namespace: str, spec: dict[str, Any], message: str
+    crd: Cluster, empty_namespace: str, spec: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(CommandFailed, match=message):
-        crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(**spec))
+        crd.kubectl("create", "-n", empty_namespace, "-f", "-", stdin=manifest(**spec))
 
 
 INVALID_CHANGES = [
