@@ -68,7 +68,7 @@ test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
 test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end tests
 	@$(PYTHON) tools/run_tests.py test
 
-test-extended: ## exhaustive variants; PARTS="unit process e2e-operator e2e-data e2e-platform" selects
+test-extended: ## exhaustive variants; PARTS="unit process e2e-devcluster e2e-operator e2e-data e2e-platform" selects
 	@$(PYTHON) tools/run_tests.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
 
 docs: dev ## build the manual into site/ and check its links

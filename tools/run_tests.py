@@ -66,6 +66,7 @@ SELECTIONS = {
     "e2e": Selection(("tests/e2e",), ("e2e",), ("extended",)),
     "extended-unit": Selection(("tests/unit",), ("extended",)),
     "extended-process": Selection(("tests/integration",), ("process", "extended")),
+    "extended-e2e-devcluster": Selection(("tests/e2e/devcluster",), ("e2e", "extended")),
     "extended-e2e-operator": _extended_e2e(
         "bootstrap",
         "failures",

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [unit, process, e2e-operator, e2e-data, e2e-platform]
+        part: [unit, process, e2e-devcluster, e2e-operator, e2e-data, e2e-platform]
     container:
       image: debian:12
       # --privileged: the tests create namespaces, mounts and firewall rules.

@@ -46,7 +46,8 @@ def checked_workload(members: Members, name: str) -> Iterator[Workload]:
         print(f"\n{workload.report()}")
 
 
-@pytest.mark.parametrize("kills", [2, pytest.param(10, marks=pytest.mark.extended)])
+@pytest.mark.extended
+@pytest.mark.parametrize("kills", [2, 10])
 def test_repeated_leader_kills_lose_no_write(members: Members, kills: int) -> None:
     """The test alternates between kill -9 and forced pod deletion."""
     namespace, faults = members.database.namespace, Faults.of(members.database.cluster)
@@ -74,6 +75,7 @@ def _leader_changed(members: Members, former: str) -> bool:
     return members.leader() != former
 
 
+@pytest.mark.extended
 def test_each_deleted_pod_returns_on_its_volume(members: Members) -> None:
     before = members.uids()
     with checked_workload(members, "each-in-turn") as workload:
@@ -106,7 +108,13 @@ NODE_FAULTS: dict[str, Callable[[Faults, str], AbstractContextManager[None]]] = 
 }
 
 
-@pytest.mark.parametrize("fault_name", NODE_FAULTS)
+@pytest.mark.parametrize(
+    "fault_name",
+    [
+        pytest.param(name, marks=() if name == "cut off" else pytest.mark.extended)
+        for name in NODE_FAULTS
+    ],
+)
 def test_writes_continue_when_leader_node_is_unresponsive(
     members: Members, fault_name: str
 ) -> None:

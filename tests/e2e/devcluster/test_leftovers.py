@@ -45,7 +45,9 @@ def test_down_restores_the_state_of_the_machine(folder: Path) -> None:
     assert_same(before)
 
 
-@pytest.mark.parametrize("seconds", [0.3, 1.5, 3.0, 5.0])
+@pytest.mark.parametrize(
+    "seconds", [0.3, 3.0, *(pytest.param(each, marks=pytest.mark.extended) for each in (1.5, 5.0))]
+)
 def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None:
     before = traces()
 
@@ -85,6 +87,7 @@ def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.extended
 def test_down_removes_a_frozen_node(folder: Path) -> None:
     before = traces()
 
@@ -95,6 +98,7 @@ def test_down_removes_a_frozen_node(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.extended
 def test_down_is_idempotent(folder: Path) -> None:
     before = traces()
 
