@@ -4,7 +4,6 @@ Rule numbers refer to `docs/internals/safety.md`.
 """
 
 import signal
-import time
 from pathlib import Path
 
 import pytest
@@ -79,10 +78,16 @@ def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path)
 
 
 def sample_lag(archive: ArchiveProcess, lags: list[float]) -> None:
-    end_s = time.monotonic() + 8
-    while time.monotonic() < end_s:
-        lags.append(archive.status().get("lag_s", 0.0))
-        time.sleep(0.1)
+    """Record the archiver's lag until it has uploaded two more segments."""
+    indexes = set()
+
+    def has_advanced_twice() -> bool:
+        if status := archive.status():
+            lags.append(status["lag_s"])
+            indexes.add(status["archived_index"])
+        return len(indexes) > 2
+
+    wait_until(has_advanced_twice, "two more segments are archived")
 
 
 def check_invalid_targets(

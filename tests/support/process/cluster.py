@@ -29,10 +29,12 @@ import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context
 
 ROOT = Path(__file__).parents[3]
@@ -442,8 +444,9 @@ def serve_arguments(folder: Path, cluster_id: str, address: MemberAddress) -> li
 def make_certificates(
     folder: Path, cluster_id: str, member_addresses: Sequence[MemberAddress]
 ) -> None:
-    members = [arg for p in member_addresses for arg in ("--member", f"m{p.id}={p.host}")]
-    run_program("dev-ca", str(folder), "--cluster-id", cluster_id, *members)
+    """Write what `faunadb dev-ca` writes, without the cost of another process."""
+    hosts = {f"m{address.id}": [address.host] for address in member_addresses}
+    write_dev_ca(folder, cluster_id, hosts, now=datetime.now(UTC))
 
 
 def run_program(*args: str, check: bool = True) -> subprocess.CompletedProcess[str]:
