@@ -83,8 +83,8 @@ check: dev ## one stage: formatting, lint, types, import contracts, test selecti
 unit: dev ## one stage: unit tests
 	@$(PYTHON) tools/run_tests.py unit
 
-process: dev ## one stage: members as real processes
-	@$(PYTHON) tools/run_tests.py process
+process: dev ## two stages: members as real processes
+	@$(PYTHON) tools/run_tests.py process process-alone
 
 e2e: tools dev ## one stage: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tools/run_tests.py e2e

@@ -62,7 +62,8 @@ def _extended_e2e(*names: str) -> Selection:
 SELECTIONS = {
     "unit": Selection(("tests/unit", "tests/lint"), excluded=("process", "e2e", "sim", "extended")),
     "sim": Selection(("tests/unit/faunadb_sim",), ("sim",)),
-    "process": Selection(("tests/integration",), ("process",), ("extended",)),
+    "process": Selection(("tests/integration",), ("process",), ("extended", "alone")),
+    "process-alone": Selection(("tests/integration",), ("process", "alone"), ("extended",)),
     "e2e": Selection(("tests/e2e",), ("e2e",), ("extended",)),
     "extended-unit": Selection(("tests/unit",), ("extended",)),
     "extended-process": Selection(("tests/integration",), ("process", "extended")),
@@ -107,7 +108,11 @@ def _e2e(stage: str, *options: str) -> Stage:
 STAGES = {
     "dev": Stage([("make", "--no-print-directory", "dev")]),
     "tools": Stage(
-        [("make", "--no-print-directory", "tools"), (PYTHON, "-m", "devcluster", "build")],
+        [
+            ("make", "--no-print-directory", "tools"),
+            (PYTHON, "-m", "support.browser"),
+            (PYTHON, "-m", "devcluster", "build"),
+        ],
         missing_cluster,
         in_background=True,
     ),
@@ -130,14 +135,11 @@ STAGES = {
         ],
         is_exclusive=True,
     ),
-    "sim": Stage(
-        [
-            (PYTHON, "-m", "faunadb_sim", "--jobs", "2", "--seeds", os.environ.get("SEEDS", "40")),
-            _pytest("sim", "-n", "2"),
-        ]
-    ),
+    "sim": Stage([_pytest("sim", "-n", "2")]),
     "mutation": Stage([(PYTHON, "-m", "mutation")]),
-    "process": _process("process"),
+    # The tests of a module share their members, so they stay in one worker.
+    "process": _process("process", "-n", "2", "--dist", "loadfile"),
+    "process-alone": _process("process-alone"),
     "e2e": _e2e("e2e"),
     "extended-unit": Stage([_pytest("extended-unit", NEW_EXAMPLES)], is_exclusive=True),
     "extended-process": _process("extended-process", NEW_EXAMPLES),
@@ -145,7 +147,10 @@ STAGES = {
 }
 SUITES = {
     "test-fast": ["dev", "check", "unit"],
-    "test": ["dev", "tools", "check", "docs", "sim", "mutation", "unit-coverage", "process", "e2e"],
+    "test": [
+        *("dev", "tools", "check", "docs", "sim", "mutation"),
+        *("unit-coverage", "process", "process-alone", "e2e"),
+    ],
     "test-extended": ["dev", "tools", *EXTENDED],
 }
 

@@ -2,6 +2,8 @@
 
 Every tab is checked when it closes. A script error, a violation of the Content-Security-Policy or a
 request to another origin fails the test.
+
+`python -m support.browser` installs the browser in advance, if this machine allows it.
 """
 
 import contextlib
@@ -12,21 +14,27 @@ from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, 
 
 from devcluster.debian import install_missing
 from devcluster.tool_versions import BROWSER_PACKAGES
-from prerequisites import installed_browser
+from prerequisites import installed_browser, missing_browser
 
 TIMEOUT_MS = 60_000
 LOOPBACK_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"
 
 
-@contextlib.contextmanager
-def chromium() -> Iterator[Browser]:
-    """Start a headless browser, after installing Debian's if there is none.
-
-    Note: Playwright runs an event loop in this thread, so `asyncio.run` fails inside the context.
-    """
+def ensure_browser() -> str:
+    """Return the path of a browser, after installing Debian's if there is none."""
     if not (program := installed_browser()):
         install_missing(BROWSER_PACKAGES)
         [program] = BROWSER_PACKAGES
+    return program
+
+
+@contextlib.contextmanager
+def chromium() -> Iterator[Browser]:
+    """Start a headless browser.
+
+    Note: Playwright runs an event loop in this thread, so `asyncio.run` fails inside the context.
+    """
+    program = ensure_browser()
     expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
         arguments = [LOOPBACK_ONLY, "--disable-gpu", "--disable-quic"]
@@ -125,3 +133,7 @@ def console_tab(browser: Browser, endpoint: str) -> Iterator[Tab]:
         yield Tab(page)
     assert not problems, problems
     assert all(url.startswith(f"{endpoint}/") for url in requested), requested
+
+
+if __name__ == "__main__" and not missing_browser():
+    ensure_browser()

@@ -406,6 +406,7 @@ def test_backup_to_local_directory(seeded_cluster: Cluster, tmp_path: Path) -> N
     assert [] == list((tmp_path / "backups").iterdir())
 
 
+@pytest.mark.alone
 def test_large_backup_and_restore_use_bounded_memory(s3: S3Server, tmp_path: Path) -> None:
     """With 75 MB of poorly compressible documents, both commands stay below 200 MiB."""
     with cluster(1) as members:

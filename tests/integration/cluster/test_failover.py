@@ -102,6 +102,7 @@ def test_paused_leader_is_replaced_and_serves_no_stale_reads(shared_cluster: Clu
     _assert_linearizable(running.history)
 
 
+@pytest.mark.alone
 def test_leader_shuts_down_gracefully_on_sigterm(shared_cluster: Cluster) -> None:
     """It transfers leadership, writes the CLEAN marker and exits with 0 within 10 s."""
     with load(shared_cluster) as running:

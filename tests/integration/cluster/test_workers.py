@@ -255,6 +255,7 @@ def test_job_does_not_fail_because_idle_worker_was_killed(root: Path) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("worker", ["running", pytest.param("none", marks=pytest.mark.extended)])
 def test_login_and_schema_change_succeed_beside_eight_busy_processes(worker: str) -> None:
     """Each query has the drivers' default timeout. The leader starts a worker unprompted.

@@ -19,7 +19,7 @@ import pytest
 from support.process.background_client import BackgroundClient
 from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, Response
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.alone]
 MIB = 1024 * 1024
 GROWTH_BYTES_MAX = 64 * MIB
 P99_FLOOR_S = 0.010  # below this, the ratio mostly measures machine noise
@@ -64,7 +64,9 @@ def test_runaway_queries_are_stopped_without_delaying_others(shared_cluster: Clu
     assert {text: {expected} for text, expected in RUNAWAY_QUERIES.items()} == outcomes
 
 
-@pytest.mark.parametrize("listener", ["client", "admin", "peer"])
+@pytest.mark.parametrize(
+    "listener", ["client", "peer", pytest.param("admin", marks=pytest.mark.extended)]
+)
 def test_random_bytes_and_idle_connections_are_harmless(
     shared_cluster: Cluster, listener: str
 ) -> None:

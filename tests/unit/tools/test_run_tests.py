@@ -19,6 +19,8 @@ from unselected_tests import is_selected
         ("tests/e2e/test_x.py", set(), False),
         ("tests/unit/faunadb/test_x.py", {"process"}, False),
         ("tests/unit/faunadb/test_x.py", {"extended"}, True),
+        ("tests/integration/disk/test_x.py", {"process", "alone"}, True),
+        ("tests/integration/disk/test_x.py", {"process", "alone", "extended"}, True),
         ("tests/lint/test_x.py", {"extended"}, False),
         ("tests/unlisted/test_x.py", set(), False),
     ],
