@@ -11,7 +11,7 @@ NAME ?= compare
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run down dev lock requirements tools test-fast test test-extended check unit process e2e \
+.PHONY: help run down venv dev lock requirements tools test-fast test test-extended check unit process e2e \
 	images sbom manifest chart docs references sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
@@ -29,10 +29,12 @@ dev: $(VENV)/.installed $(CONSOLE) ## create the virtual environment and build t
 $(CONSOLE): $(shell find console/src) console/bundle.js console/package-lock.json | $(VENV)/.installed
 	@$(BIN)/python console/hatch_build.py build
 
-$(VENV)/.installed: pyproject.toml requirements/dev.txt
-	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
+venv:
+	@test -x $(BIN)/python || $(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip) \
 		|| { echo "dev: $(PYTHON) cannot create a virtual environment. Install python3-venv, or set PYTHON to another Python 3.11 or later." >&2; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+
+$(VENV)/.installed: pyproject.toml requirements/dev.txt | venv
 	@echo "dev: installing the packages of requirements/dev.txt"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps -e .

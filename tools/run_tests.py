@@ -16,6 +16,7 @@ from devcluster.select_provider import CHOSEN, NAMED
 from prerequisites import missing_cluster, missing_programs
 from stage_runner import REPORT, ROOT, Command, Stage, run_stages
 
+MAKE = ("make", "--no-print-directory")
 PYTHON = ".venv/bin/python"
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10", f"--junitxml={REPORT}")
 # A unit test that hangs prints every thread's stack and fails, instead of blocking later stages.
@@ -106,16 +107,15 @@ def _e2e(stage: str, *options: str) -> Stage:
 
 
 STAGES = {
-    "dev": Stage([("make", "--no-print-directory", "dev")]),
+    "venv": Stage([(*MAKE, "venv")]),
+    "dev": Stage([(*MAKE, "dev")]),
+    # These two need only the standard library and pip, so they start before `dev`.
     "tools": Stage(
-        [
-            ("make", "--no-print-directory", "tools"),
-            (PYTHON, "-m", "support.browser"),
-            (PYTHON, "-m", "devcluster", "build"),
-        ],
+        [(*MAKE, "tools"), (PYTHON, "tools/install_browser.py")],
         missing_cluster,
         in_background=True,
     ),
+    "images": Stage([(PYTHON, "-m", "devcluster", "build")], missing_cluster, in_background=True),
     "check": Stage(
         [
             (PYTHON, "-m", "ruff", "format", "--check", "."),
@@ -148,7 +148,7 @@ STAGES = {
 SUITES = {
     "test-fast": ["dev", "check", "unit"],
     "test": [
-        *("dev", "tools", "check", "docs", "sim", "mutation"),
+        *("venv", "tools", "images", "dev", "check", "docs", "sim", "mutation"),
         *("unit-coverage", "process", "process-alone", "e2e"),
     ],
     "test-extended": ["dev", "tools", *EXTENDED],

@@ -2,8 +2,6 @@
 
 Every tab is checked when it closes. A script error, a violation of the Content-Security-Policy or a
 request to another origin fails the test.
-
-`python -m support.browser` installs the browser in advance, if this machine allows it.
 """
 
 import contextlib
@@ -12,20 +10,10 @@ from dataclasses import dataclass
 
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, sync_playwright
 
-from devcluster.debian import install_missing
-from devcluster.tool_versions import BROWSER_PACKAGES
-from prerequisites import installed_browser, missing_browser
+from install_browser import ensure_browser
 
 TIMEOUT_MS = 60_000
 LOOPBACK_ONLY = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"
-
-
-def ensure_browser() -> str:
-    """Return the path of a browser, after installing Debian's if there is none."""
-    if not (program := installed_browser()):
-        install_missing(BROWSER_PACKAGES)
-        [program] = BROWSER_PACKAGES
-    return program
 
 
 @contextlib.contextmanager
@@ -133,7 +121,3 @@ def console_tab(browser: Browser, endpoint: str) -> Iterator[Tab]:
         yield Tab(page)
     assert not problems, problems
     assert all(url.startswith(f"{endpoint}/") for url in requested), requested
-
-
-if __name__ == "__main__" and not missing_browser():
-    ensure_browser()

@@ -45,8 +45,9 @@ def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
             )
         command = " ".join(("apt-get", *INSTALL, *missing))
         raise Unavailable(f"Debian packages are missing: run `{command}` as root, then again.")
-    if _can_install() and missing_packages(packages):
-        with held("apt"):  # `apt-get update` fails if another one is running.
+    if _can_install():
+        # The marker files of a package appear before another process has finished installing it.
+        with held("apt"):
             _install(packages)
 
 
@@ -56,7 +57,7 @@ def _can_install() -> bool:
 
 def _install(packages: Mapping[str, str]) -> None:
     missing = missing_packages(packages)
-    if not missing:  # Another process has installed them while this one waited.
+    if not missing:
         return
     command = " ".join(("apt-get", *INSTALL, *missing))
     try:

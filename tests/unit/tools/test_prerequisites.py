@@ -12,6 +12,8 @@ import run_tests
 from devcluster import debian, requirements, select_provider
 from devcluster.select_provider import CHOSEN, NAMED
 
+CLUSTER_STAGES = {"tools", "images", "e2e"}
+
 
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> Iterator[pytest.MonkeyPatch]:
@@ -58,7 +60,7 @@ def test_root_on_debian_runs_everything_even_if_packages_are_missing(
 def test_unprivileged_user_runs_everything_except_kubernetes(machine: pytest.MonkeyPatch) -> None:
     machine.setattr(os, "geteuid", lambda: 1000)
 
-    assert {"tools": "root or Docker", "e2e": "root or Docker"} == stages_not_run()
+    assert dict.fromkeys(CLUSTER_STAGES, "root or Docker") == stages_not_run()
     assert "root" == prerequisites.missing_root()
 
 
@@ -73,7 +75,7 @@ def test_unprivileged_user_with_docker_runs_every_stage(machine: pytest.MonkeyPa
 def test_root_in_an_unprivileged_container_is_not_enough(machine: pytest.MonkeyPatch) -> None:
     machine.setattr(requirements, "can_create_containers", lambda: False)
 
-    assert {"tools", "e2e"} == stages_not_run().keys()
+    assert CLUSTER_STAGES == stages_not_run().keys()
     assert "a privileged container" == prerequisites.missing_root()
 
 
@@ -81,7 +83,7 @@ def test_other_distribution_runs_everything_except_kubernetes(machine: pytest.Mo
     use_other_distribution(machine)
     machine.setattr(debian, "missing_packages", lambda _: ["python3-pip", "python3-venv"])
 
-    assert {"tools": "Debian 12 or Docker", "e2e": "Debian 12 or Docker"} == stages_not_run()
+    assert dict.fromkeys(CLUSTER_STAGES, "Debian 12 or Docker") == stages_not_run()
 
 
 def test_chosen_local_provider_is_tried_on_another_distribution(
