@@ -65,7 +65,7 @@ def test_slow_follower_disk_does_not_delay_writes(
     assert elapsed_s < SLOW_S
 
 
-@pytest.mark.parametrize("on_leader", [True, False])
+@pytest.mark.parametrize("on_leader", [True, pytest.param(False, marks=pytest.mark.extended)])
 def test_member_exits_when_wal_fsync_fails(
     members: Cluster, disks: dict[int, BadDisk], *, on_leader: bool
 ) -> None:

@@ -85,7 +85,10 @@ def test_response_waits_for_fsync_on_leader_and_follower(shim: Path, tmp_path: P
 
 @pytest.mark.parametrize(
     "mutations",
-    [{LEADER: "removed", FOLLOWER: "late"}, {LEADER: "late", FOLLOWER: "removed"}],
+    [
+        {LEADER: "removed", FOLLOWER: "late"},
+        pytest.param({LEADER: "late", FOLLOWER: "removed"}, marks=pytest.mark.extended),
+    ],
     ids=lambda mutations: "-".join(mutations.values()),
 )
 def test_missing_or_late_fsync_is_detected(

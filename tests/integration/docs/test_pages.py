@@ -103,6 +103,7 @@ def run_command(command: list[str], folder: Path) -> str:
     return output
 
 
+@pytest.mark.extended  # `test_quorum_loss_guide` also runs this page
 def test_local_cluster_tutorial(tmp_path: Path) -> None:
     """Three members form a cluster. One is stopped and then rejoins."""
     output = run_page("tutorials/local-cluster.md", tmp_path)

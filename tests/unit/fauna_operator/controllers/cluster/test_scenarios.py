@@ -321,7 +321,17 @@ def test_scaling_keeps_odd_number_of_voters(counts: list[int]) -> None:
         assert "operation" not in env.objects[names.KIND, NAME]["status"]
 
 
-@pytest.mark.parametrize(("before", "after"), [(3, 5), (5, 3), (4, 5), (5, 4), (3, 1), (1, 3)])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (5, 3),
+        (4, 5),
+        (3, 1),
+        (1, 3),
+        pytest.param(3, 5, marks=pytest.mark.extended),
+        pytest.param(5, 4, marks=pytest.mark.extended),
+    ],
+)
 def test_scaling_can_be_reverted_at_any_write(before: int, after: int) -> None:
 
     async def scale(env: ClusterEnvironment, stop_at: int) -> bool:
