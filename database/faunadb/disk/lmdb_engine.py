@@ -77,7 +77,7 @@ class LmdbEngine:
                 writemap=False,
                 readahead=False,  # the state may be larger than memory
                 meminit=True,  # do not leak uninitialized memory to disk
-                mode=0o600,
+                mode=0o700,  # of a new directory; the files are created without the execute bit
             )
         except _CORRUPTION_ERRORS as error:
             raise Corrupt("state", f"{path} is not a valid LMDB database: {error}") from error

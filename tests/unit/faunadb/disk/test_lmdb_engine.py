@@ -52,6 +52,14 @@ def any_engine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LmdbE
     engine.close()
 
 
+@pytest.mark.usefixtures("engine")
+def test_only_the_owner_can_use_a_new_state(tmp_path: Path) -> None:
+    state = tmp_path / "state-1"
+
+    assert 0o700 == state.stat().st_mode & 0o777
+    assert {0o600} == {file.stat().st_mode & 0o777 for file in state.iterdir()}
+
+
 def test_engine_behaves_like_an_ordered_map(any_engine: LmdbEngine | SimEngine) -> None:
     """Random puts, deletes, gets and scans agree with a sorted dictionary."""
     rng = Random(4)
