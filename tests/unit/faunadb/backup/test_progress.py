@@ -10,8 +10,11 @@ from faunadb.backup.progress import Progress
 def test_progress_is_logged_while_the_work_is_blocked() -> None:
     """Each line repeats the current stage and the last reported byte count."""
     logged_three, lines = threading.Event(), list[tuple[str, dict[str, Any]]]()
+    advanced = threading.Event()
 
     def log(event: str, **fields: Any) -> None:
+        if event == "progress" and not advanced.is_set():
+            return  # On a busy machine, the first interval can end before the work has begun.
         lines.append((event, fields))
         if len([each for each, _ in lines if each == "progress"]) == 3:
             logged_three.set()
@@ -19,6 +22,7 @@ def test_progress_is_logged_while_the_work_is_blocked() -> None:
     with Progress(log, every_s=0.01) as progress:
         progress.stage("upload", 4 << 20, parts=2)
         progress.advance(1 << 20)
+        advanced.set()
         assert logged_three.wait(60), "no progress was logged"
 
     assert ("upload", {"parts": 2}) == lines[0]
