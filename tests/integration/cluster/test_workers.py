@@ -105,7 +105,6 @@ class Pool:
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
     """A data directory whose state holds one document."""
-    (tmp_path / STATE).mkdir()
     engine = LmdbEngine(tmp_path, STATE)
     leader = Cluster(make_kv=lambda _: engine).elect()
     leader.data('Collection.create({name: "A"})')

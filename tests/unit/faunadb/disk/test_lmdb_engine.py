@@ -295,7 +295,6 @@ while number < 4000:
 
 
 def spawn(root: Path, limit: int) -> "subprocess.Popen[str]":
-    (root / "state-1").mkdir(exist_ok=True)
     return subprocess.Popen(
         [sys.executable, "-P", "-c", WRITER_SCRIPT, str(root), str(limit)],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},

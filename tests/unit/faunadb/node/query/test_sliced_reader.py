@@ -99,7 +99,7 @@ def test_idle_reader_releases_expired_transaction() -> None:
 
 def test_lmdb_scan_resumes_after_transaction_is_released(tmp_path: Path) -> None:
     """The cursor of the ended transaction must not be used again."""
-    engine, store = LmdbEngine(tmp_path, "."), Store()
+    engine, store = LmdbEngine(tmp_path, "state"), Store()
     with engine.write() as writer:
         writer.put_many(PAIRS)
     reader = SlicedReader(engine, store)

@@ -43,8 +43,6 @@ def finish(storage: Storage, steps: Iterator[Step]) -> None:
 
 
 def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
-    for name in ("old", "new"):
-        (tmp_path / name).mkdir()
     rng, state = Random(1), LiveState(LmdbEngine(tmp_path, "old"))
     keys = [b"%05d" % number for number in range(2000)]
     with state.write() as writer:
