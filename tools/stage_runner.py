@@ -71,6 +71,7 @@ def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False)
                 print(f"== {name}: not run, because it needs {missing}", flush=True)
                 outcomes[name] = Outcome(passed=not strict, missing=missing)
             elif stage.in_background:
+                print(f"== {name}: started in the background", flush=True)
                 background[name] = pool.apply_async(_run_stage, (stage, log, strict))
             else:
                 if stage.is_exclusive:
@@ -87,7 +88,8 @@ def _run_stage(stage: Stage, log: Path, strict: bool) -> Outcome:
     environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or a member compiles itself at each start
     for command in stage.commands:
-        print(f"== {log.stem}: {shlex.join(command)[:100]}", flush=True)
+        if not stage.in_background:
+            print(f"== {log.stem}: {shlex.join(command)[:100]}", flush=True)
         words = [word.replace(REPORT, str(report)) for word in command]
         results.append(_run_command(words, environment, log, echo=not stage.in_background))
     skipped = _skipped_tests(report)
