@@ -89,6 +89,7 @@ def test_jump_is_held_across_restart_and_followed_once_it_is_certain(tmp_path: P
         assert leader.query(EXISTS).data
 
 
+@pytest.mark.alone
 def test_wrong_clock_after_reboot_and_the_way_back(tmp_path: Path) -> None:
     """The last part is the mitigation in `docs/runbooks/FaunaClusterTimeOffset.md`."""
     clock, store = ShiftedClock(tmp_path / "clock"), ["--store", f"file://{tmp_path}/backups"]
