@@ -8,6 +8,7 @@ import errno
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -193,6 +194,12 @@ async def until(condition: Callable[[], object]) -> None:
 def test_snapshot_is_taken_after_enough_writes() -> None:
     """The log is compacted up to the older of the two snapshots (safety rules 17 and 21)."""
 
+    def tick_until_snapshot(harness: Harness) -> bool:
+        if harness.indexes[-1:] == [harness.storage.applied]:
+            return harness.manager.stage is not SnapshotStage.TAKING
+        harness.tick(may_start=True)  # repeated, because a tick during earlier work is ignored
+        return False
+
     async def run() -> None:
         async with running(Harness()) as harness:
             harness.tick(may_start=True)
@@ -200,10 +207,8 @@ def test_snapshot_is_taken_after_enough_writes() -> None:
             for number in (1, 2, 3):
                 harness.apply_writes()
                 harness.directory.engine.end_write(SNAPSHOT_LOG_BYTES + 1)  # type: ignore[attr-defined]
-                harness.tick(may_start=True)
-                await until(lambda n=number: len(harness.indexes) >= min(n, 2))  # type: ignore[misc]
-                newest = harness.storage.applied
-                await until(lambda i=newest: harness.indexes[-1] == i)  # type: ignore[misc]
+                await until(partial(tick_until_snapshot, harness))
+                assert min(number, 2) <= len(harness.indexes)
             assert 2 == len(harness.indexes)
             harness.manager.tick(Index(20_000), may_start=True)
             assert harness.indexes[0] == harness.log.compactions[-1]
