@@ -317,7 +317,7 @@ MUTATIONS = (
         name="end of a disk stall is reported late",
         file="node/member.py",
         old="if stall_ticks != self._stall_ticks:",
-        new="if stall_ticks or self._ticks % STATUS_EVERY_TICKS == 0:",
+        new="if stall_ticks or self._ticks % 100 == 0:",
         test=f"{TESTS}/test_member.py::test_member_campaigns_as_soon_as_disk_recovers",
     ),
     Mutation(
