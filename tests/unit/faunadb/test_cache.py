@@ -73,7 +73,10 @@ def test_estimate_covers_compiled_code(item: str) -> None:
         text = "[" + ",".join(["f(.a)"] * 100) + "]"
     compile_query(text, EMPTY_SCHEMA)
 
-    assert retained_bytes(lambda: compile_query(text, EMPTY_SCHEMA)) <= code_bytes(text)
+    # Any one compilation may also pay for the growth of a table that the whole process shares.
+    sizes = [retained_bytes(lambda: compile_query(text, EMPTY_SCHEMA)) for _ in range(2)]
+
+    assert min(sizes) <= code_bytes(text)
 
 
 def test_estimate_covers_parsed_type() -> None:
