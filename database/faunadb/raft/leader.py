@@ -12,6 +12,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Sequence
+from itertools import accumulate
 
 from faunadb.raft.entries import (
     Configuration,
@@ -39,6 +40,8 @@ from faunadb.raft.progress import Progress, ProgressState
 from faunadb.raft.quorum import joint_value
 from faunadb.raft.reads import QueuedRead
 from faunadb.raft.state import NO_MEMBER, State
+
+PROBE_BYTES_MAX = 16 * 1024  # of entries; see `_needs_empty_probe`
 
 # ---------------------------------------------------------------- leadership
 
@@ -154,12 +157,24 @@ def send_entries(s: State, peer: Progress) -> bool:
         if term is None:
             _fetch_evicted(s, peer)
             break
-        block, last = _encode_block(s, peer.next)
+        block, last = (b"", prev) if _needs_empty_probe(s, peer) else _encode_block(s, peer.next)
         _send_append(s, peer, EntryId(term, Index(prev)), block, last)
         if block or peer.state is ProgressState.PROBE:
             peer.on_sent(last, len(block))
         sent = True
     return sent
+
+
+def _needs_empty_probe(s: State, peer: Progress) -> bool:
+    """Return True if the peer is being probed and its next entries are too large for a probe.
+
+    A probe is repeated after each heartbeat response, and those overtake it on a slow link. Large
+    entries are therefore sent only once the logs are known to match (safety rule M18).
+    """
+    if peer.state is not ProgressState.PROBE:
+        return False
+    sizes = accumulate(len(entry.raw) for entry in s.log.iter_from(peer.next))
+    return any(size > PROBE_BYTES_MAX for size in sizes)
 
 
 def _fetch_evicted(s: State, peer: Progress) -> None:

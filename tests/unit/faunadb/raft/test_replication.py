@@ -197,3 +197,24 @@ def test_responses_from_non_members_are_ignored() -> None:
     ):
         assert EMPTY is cluster.step(1, Received(message, nonce_of(9)))
     assert EMPTY is cluster.step(1, SnapshotSent(MemberId(9), ok=True))
+
+
+def test_large_entry_is_sent_once_while_heartbeats_overtake_the_probe() -> None:
+    """Each heartbeat response repeats the probe, so the probe must not carry the entry."""
+    cluster = cluster_with_leader()
+    cluster.step(1, Proposed([bytes(100_000)]))
+    cluster.drop(to=2)
+    cluster.run_until_idle()
+    term, last = core(cluster, 1).term, core(cluster, 1).last.index
+    cluster.step(1, Received(AppendResponse(TWO, term, last, rejected=True), nonce_of(2)))
+    for _ in range(5):
+        cluster.step(1, Received(HeartbeatResponse(TWO, term, 0, 0), nonce_of(2)))
+    sizes = []
+    while cluster.network:
+        flight = cluster.deliver()
+        cluster.sync(2)
+        if flight is not None and isinstance(flight.message, AppendEntries):
+            sizes.append(len(flight.message.block))
+
+    assert 1 == sum(size > 0 for size in sizes)
+    assert last == core(cluster, 2).last.index
