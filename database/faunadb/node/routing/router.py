@@ -63,6 +63,10 @@ QUERIES_PENDING_MAX = 8192  # client queries accepted but not yet responded to
 # that the 64-bit counter cannot overflow.
 CALL_ID_BYTES = 7
 OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 or 503 response
+# A write that has outlived two leaders may be the cause, so the next leader gets it only after it
+# has led for this long. The delay doubles with each further leader.
+RESEND_DELAY_S = 1.0
+RESEND_DOUBLINGS_MAX = 5
 
 
 PointDone = Callable[[ReadPoint], None]
@@ -97,6 +101,14 @@ class ReadEvaluator(Protocol):
     def cancel(self, query: Query) -> None: ...
 
 
+class _KnownLeader(msgspec.Struct, frozen=True):
+    """The leader that a router knows, or `NO_MEMBER`. `number` increases with every change."""
+
+    id: MemberId = NO_MEMBER
+    number: int = 0
+    since_s: float = 0.0
+
+
 class _Pending(msgspec.Struct):
     """An accepted query that has no response yet."""
 
@@ -109,6 +121,8 @@ class _Pending(msgspec.Struct):
     sent_to: MemberId = NO_MEMBER
     proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
     send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
+    leader_count: int = 0  # the leaders that it was sent to
+    leader_number: int = -1  # the `_KnownLeader.number` of the last of them
     is_cancelled: bool = False  # the client has disconnected
 
     def tenant_path(self) -> TenantPath:
@@ -117,9 +131,18 @@ class _Pending(msgspec.Struct):
     def cancel(self) -> None:
         self.is_cancelled = True
 
-    def mark_sent(self, leader: MemberId) -> None:
-        self.sent_to, self.proposed = leader, True
+    def mark_sent(self, leader: _KnownLeader) -> None:
+        self.sent_to, self.proposed = leader.id, True
         self.send_count += 1
+        self.leader_count += leader.number != self.leader_number
+        self.leader_number = leader.number
+
+    def is_held_back(self, leader: _KnownLeader, now_s: float) -> bool:
+        """Return whether this write has outlived two leaders and `leader` is still too new."""
+        if self.leader_count < 2 or leader.number == self.leader_number:
+            return False
+        doublings = min(self.leader_count - 2, RESEND_DOUBLINGS_MAX)
+        return now_s < leader.since_s + RESEND_DELAY_S * (1 << doublings)
 
 
 class _ReadBatch(msgspec.Struct, frozen=True):
@@ -159,6 +182,7 @@ class Router:
         self._reads: list[int] = []  # calls that need a read point at the end of this batch
         self._bounded_reads: list[int] = []  # calls that may do without one
         self._read_batches: dict[int, _ReadBatch] = {}
+        self._leader = _KnownLeader()
         self.stale_reads = StaleReads()
 
     @property
@@ -300,10 +324,16 @@ class Router:
 
         Request IDs make it safe to resend writes.
         """
-        leader = self._leadership.leader_id
+        leader = self._observe_leader().id
         self._requeue(lambda target: target != leader)
         if leader:
             self._resend()
+
+    def _observe_leader(self) -> _KnownLeader:
+        if (leader_id := self._leadership.leader_id) != self._leader.id:
+            now_s = self._clock.monotonic_s()
+            self._leader = _KnownLeader(leader_id, self._leader.number + 1, now_s)
+        return self._leader
 
     def disconnected(self, member: MemberId) -> None:
         """Requeue the requests sent to `member`, because they or their responses may be lost."""
@@ -364,12 +394,16 @@ class Router:
             self._reads.append(call)
 
     def _send_writes(self, writes: list[_Pending]) -> None:
-        leader = self._leadership.leader_id
-        if not leader:
-            self._unsent += [pending.call for pending in writes]
+        leader, now_s, ready = self._observe_leader(), self._clock.monotonic_s(), []
+        for pending in writes:
+            if not leader.id or pending.is_held_back(leader, now_s):
+                self._unsent.append(pending.call)
+            else:
+                ready.append(pending)
+        if not ready:
             return
-        writes = self._with_request_ids(writes)
-        if leader != self._leadership.own_id:
+        writes = self._with_request_ids(ready)
+        if leader.id != self._leadership.own_id:
             self._forward(writes, leader)
             return
         for pending in writes:
@@ -397,7 +431,7 @@ class Router:
                 pending.query = msgspec.structs.replace(pending.query, request=request)
         return writes
 
-    def _forward(self, writes: list[_Pending], leader: MemberId) -> None:
+    def _forward(self, writes: list[_Pending], leader: _KnownLeader) -> None:
         now_s, forwards, late = self._clock.monotonic_s(), [], []
         for pending in writes:
             if (remaining_ms := int((pending.deadline_s - now_s) * 1000)) > 0:
@@ -405,7 +439,7 @@ class Router:
                 forwards.append(Forward(pending.call, query))
             else:
                 late.append(pending)
-        sent_count = self._messenger.send_all(leader, forwards)
+        sent_count = self._messenger.send_all(leader.id, forwards)
         for forward in forwards[:sent_count]:
             self._pending[forward.call].mark_sent(leader)
         self._unsent += [forward.call for forward in forwards[sent_count:]]

@@ -5,12 +5,14 @@ Safety rules are numbered as in docs/internals/safety.md.
 
 from collections.abc import Callable, Sequence
 
+import pytest
+
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Outcome, Query, Read, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded, ReadPointRequest
-from faunadb.node.routing.router import PointDone, Router
+from faunadb.node.routing.router import RESEND_DELAY_S, PointDone, Router
 from faunadb.node.run_queue import RunQueue
 from faunadb.raft.entries import MemberId
 
@@ -21,10 +23,10 @@ class Fixed:
     """A stopped clock and a random source whose bytes always encode `first`."""
 
     def __init__(self, first: int = 0) -> None:
-        self._first = first
+        self._first, self.now_s = first, 1.0
 
     def monotonic_s(self) -> float:
-        return 1.0
+        return self.now_s
 
     def wall_us(self) -> int:
         return 1
@@ -65,13 +67,15 @@ class Follower:
         return len(messages)
 
 
-def make_router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
+def make_router(
+    first: int = 0, clock: Fixed | None = None
+) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
     follower, responses = Follower(), list[Outcome]()
     router = Router(
         leadership=follower,
         reads=follower,
         messenger=follower,
-        clock=Fixed(),
+        clock=clock or Fixed(),
         random=Fixed(first),
         run_queue=RunQueue(Fixed().monotonic_s),
     )
@@ -116,3 +120,53 @@ def test_response_to_previous_process_is_ignored() -> None:
     )
 
     assert [] == responses
+
+
+@pytest.mark.parametrize("leaders", [(3, 2, 3, 2), (2, 2, 2, 2)], ids=["alternating", "re-elected"])
+def test_write_that_outlived_two_leaders_is_resent_with_growing_delays(
+    leaders: tuple[int, ...],
+) -> None:
+    clock, delays_s = Fixed(), []
+    router, follower, _, _ = make_router(clock=clock)
+    router.submit(Query(b"{}", timeout_ms=60_000), lambda _: None)
+    router.flush_batch()
+    for leader in leaders:
+        sent_count, elected_s = len(follower.sent), clock.now_s
+        for follower.leader_id in (MemberId(0), MemberId(leader)):
+            router.leader_changed()
+        router.flush_batch()
+        while len(follower.sent) == sent_count and clock.now_s < 60:
+            clock.now_s += 0.25
+            router.tick()
+            router.flush_batch()
+        delays_s.append(clock.now_s - elected_s)
+
+    assert [0, RESEND_DELAY_S, 2 * RESEND_DELAY_S, 4 * RESEND_DELAY_S] == delays_s
+
+
+def test_held_back_write_delays_no_other_and_ends_with_unknown_outcome() -> None:
+    clock = Fixed()
+    router, follower, responses, submit = make_router(clock=clock)
+    submit()
+    for follower.leader_id in (MemberId(3), MemberId(2)):
+        router.leader_changed()
+        router.flush_batch()
+    router.submit(Query(b"other", timeout_ms=600_000), responses.append)
+    router.flush_batch()
+    clock.now_s += 500
+    router.tick()
+
+    assert [b"{}", b"{}", b"other"] == [forward.query.body for forward in follower.sent]
+    assert [OutcomeUnknown] == [type(response) for response in responses]
+
+
+def test_refusals_by_one_leader_do_not_delay_a_write() -> None:
+    """A leader refuses writes while it tries to transfer leadership."""
+    router, follower, _, submit = make_router()
+    submit()
+    for _ in range(3):
+        router.on_forwarded(Forwarded(follower.sent[-1].call, not_leader=True))
+        router.tick()
+        router.flush_batch()
+
+    assert 4 == len(follower.sent)
