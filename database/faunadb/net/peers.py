@@ -18,7 +18,7 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -173,29 +173,37 @@ class PeerNetwork:
         link = self._outbound.get(member)
         return link is not None and link.established
 
-    async def send_snapshot(self, to: MemberId, source: snapshot_transfer.ChunkSource) -> bool:
+    async def send_snapshot(
+        self,
+        to: MemberId,
+        source: snapshot_transfer.ChunkSource,
+        on_failed: Callable[[str], None] = lambda _: None,
+    ) -> bool:
         """Send a snapshot on a dedicated connection and return whether the peer stored it.
 
         The transfer is aborted if the peer leaves the configuration or stops responding, because
-        other transfers are queued behind it.
+        other transfers are queued behind it. `on_failed` receives the reason for a failure.
         """
         peer = self.configuration.peer(to) if self.configuration is not None else None
         if peer is None:
+            on_failed("the peer is not in the configuration")
             return False
         link = _OutboundLink(self, peer, ConnectionPurpose.SNAPSHOT)
         self._transfers.add(link)
         try:
             if not await link.dial():
-                return False
+                raise ConnectionError("the handshake was rejected")
             assert link.channel is not None
-            return await snapshot_transfer.send(
-                link.channel, link.frames, source, self.settings.snapshot_bytes_per_s
-            )
-        except (OSError, TimeoutError, Malformed, Corrupt):
-            return False
+            bytes_per_s = self.settings.snapshot_bytes_per_s
+            if await snapshot_transfer.send(link.channel, link.frames, source, bytes_per_s):
+                return True
+            on_failed("the peer did not store the snapshot")
+        except (OSError, TimeoutError, Malformed, Corrupt) as error:
+            on_failed(snapshot_transfer.describe_error(error))
         finally:
             self._transfers.discard(link)
             link.drop()
+        return False
 
     # ------------------------------------------------------------ ports.Peers
 

@@ -61,6 +61,10 @@ class ChunkSink(Protocol):
         """Verify the snapshot and make it durable. Return False if it must be sent again."""
         ...
 
+    def interrupted(self, sender: MemberId, error: str) -> None:
+        """Handle a transfer that ended with an error, and not with a result of `finish`."""
+        ...
+
 
 class FrameQueue:
     """A small bounded queue of the frames received on one channel."""
@@ -117,11 +121,17 @@ async def receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: 
     """Receive one snapshot into `sink` and close the channel. Any error aborts the connection."""
     try:
         complete = await _receive(channel, frames, sender, sink)
-    except* (Malformed, OSError, TimeoutError):
+    except* (Malformed, OSError, TimeoutError) as errors:
         channel.abort()
+        sink.interrupted(sender, describe_error(errors.exceptions[0]))
     else:
         channel.send(FrameType.SNAPSHOT_DONE, b"\x01" if complete else b"\x00")
         channel.close()
+
+
+def describe_error(error: BaseException) -> str:
+    """Return the text of a transfer's error for the log. A timeout has no text of its own."""
+    return str(error) or type(error).__name__
 
 
 async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: ChunkSink) -> bool:

@@ -5,6 +5,7 @@ startup proceeds, and `AdminService` and `PeerInbox` read it.
 """
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.snapshots import Snapshot
@@ -18,13 +19,14 @@ from faunadb.raft.state import Restored
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.runtime import RunningMember
 from faunadb.server.storage.snapshot_transport import OutgoingSnapshot
+from faunadb.server.storage.transfer_log import TransferLog
 
 
 class MemberContext:
     """The data directory, peer network and running member. Implements `ServerContext`."""
 
-    def __init__(self, opener: DirectoryOpener) -> None:
-        self.opener = opener
+    def __init__(self, opener: DirectoryOpener, transfer_log: TransferLog) -> None:
+        self.opener, self.transfer_log = opener, transfer_log
         # Reads and writes snapshot files for transfers, off the event loop.
         self.transfer_executor = ThreadPoolExecutor(1, "transfers")
         # Set when `POST /cluster/init` has bootstrapped a cluster in the empty directory.
@@ -82,8 +84,12 @@ class MemberContext:
     async def send_snapshot(self, to: MemberId, snapshot: Snapshot) -> bool:
         """Send a snapshot to a peer and return whether the peer stored it."""
         assert self.network is not None
-        source = self.open_snapshot(snapshot)
+        source, step = self.open_snapshot(snapshot), self.transfer_log.start(to, snapshot.manifest)
+        on_failed = partial(self.transfer_log.failed, "snapshot_send_failed", step)
         try:
-            return await self.network.send_snapshot(to, source)
+            is_stored = await self.network.send_snapshot(to, source, on_failed)
         finally:
             source.close()
+        if is_stored:
+            self.transfer_log.succeeded("snapshot_sent", step)
+        return is_stored

@@ -6,6 +6,7 @@ different data directory.
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from faunadb.disk.snapshots import Snapshot
 from faunadb.model.codec import FEATURE_LEVEL_BASE
@@ -77,10 +78,14 @@ class PeerInbox:
 
     def on_snapshot(self, sender: MemberId, snapshot: Snapshot) -> None:
         """Pass a received, durable snapshot to Raft as an `InstallSnapshot` message."""
-        node, network = self._node, self._context.network
-        assert node is not None
+        running, network = self._context.running, self._context.network
+        assert running is not None
         assert network is not None
         hello = network.last_hello(sender)
         if hello is not None:
+            if running.node.member.core.installing is None:  # otherwise Raft ignores this one
+                log = self._context.transfer_log
+                step = log.start(sender, snapshot.manifest)
+                running.snapshots.on_installed = partial(log.succeeded, "snapshot_installed", step)
             message = InstallSnapshot(sender, Term(snapshot.id.term), snapshot.meta)
-            node.received(hello.nonce, message)
+            running.node.received(hello.nonce, message)

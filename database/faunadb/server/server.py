@@ -51,6 +51,7 @@ from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets, read_ro
 from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.snapshot_transport import IncomingSnapshots
+from faunadb.server.storage.transfer_log import TransferLog
 
 POLL_S = 0.01
 CERTIFICATE_RELOAD_INTERVAL_S = 2.0
@@ -74,7 +75,7 @@ class MemberServer:
         try:
             # before the data directory is touched
             read_root_secrets(settings.root_secret_file, allow_weak=settings.is_development)
-            self._context = MemberContext(DirectoryOpener(settings))
+            self._context = MemberContext(DirectoryOpener(settings), TransferLog(self._log))
             self._root_secrets = RootSecrets(
                 settings.root_secret_file,
                 self._context.opener.files,
@@ -224,7 +225,12 @@ class MemberServer:
             version=self._version,
             credentials=self._credentials,
             handler=inbox,
-            sink=IncomingSnapshots(receiver, self._context.transfer_executor, inbox.on_snapshot),
+            sink=IncomingSnapshots(
+                receiver,
+                self._context.transfer_executor,
+                self._context.transfer_log,
+                inbox.on_snapshot,
+            ),
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
         await self._root_secrets.start_recording()

@@ -61,6 +61,7 @@ class SnapshotManager:
     ) -> None:
         log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
         self.policy = SnapshotPolicy(directory, files, log, log_bytes_min=log_bytes_min)
+        self.on_installed: Callable[[], None] = lambda: None  # called after each swap
         self._directory, self._flusher = directory, flusher
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
@@ -215,6 +216,7 @@ class SnapshotManager:
             built = await loop.run_in_executor(self._executor, self.policy.build_state, token)
             self._act(partial(self.policy.swap_state, token, built, self._swapped))
             self.policy.end_install(token)
+            self.on_installed()
             await loop.run_in_executor(self._executor, self._remove_old_state)
 
     def _remove_old_state(self) -> None:

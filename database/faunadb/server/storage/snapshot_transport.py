@@ -10,10 +10,11 @@ from concurrent.futures import Executor, Future
 
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot, Snapshots
+from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot, Snapshots, decode_manifest
 from faunadb.errors import Corrupt
 from faunadb.ports import Files
 from faunadb.raft.entries import MemberId
+from faunadb.server.storage.transfer_log import TransferLog
 
 ABANDONED_S = 120.0
 READ_AHEAD_CHUNKS = 3  # without read-ahead, each chunk waits for two event loop iterations
@@ -77,10 +78,11 @@ class IncomingSnapshots:
         self,
         receiver: Receiver,
         executor: Executor,
+        log: TransferLog,
         on_received: Callable[[MemberId, Snapshot], None],
     ) -> None:
         self._receiver, self._executor, self._on_received = receiver, executor, on_received
-        self._sender = MemberId(0)
+        self._log, self._step = log, log.start(MemberId(0), None)  # the latest transfer
         self._expiry: asyncio.TimerHandle | None = None
         self._postpone_expiry()  # an earlier process may have left a partial snapshot
 
@@ -92,7 +94,7 @@ class IncomingSnapshots:
         self._expiry = loop.call_later(ABANDONED_S, self._executor.submit, self._receiver.discard)
 
     async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
-        self._sender = sender
+        self._step = self._log.start(sender, decode_manifest(manifest_block))
         self._postpone_expiry()
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(
@@ -108,7 +110,13 @@ class IncomingSnapshots:
         loop = asyncio.get_running_loop()
         try:
             snapshot = await loop.run_in_executor(self._executor, self._receiver.finish)
-        except (Corrupt, CopyAborted):
+        except (Corrupt, CopyAborted) as error:
+            self._log.failed("snapshot_receive_failed", self._step, repr(error))
             return False
-        self._on_received(self._sender, snapshot)
+        self._log.succeeded("snapshot_received", self._step)
+        self._on_received(self._step.peer, snapshot)
         return True
+
+    def interrupted(self, sender: MemberId, error: str) -> None:
+        step = self._step if self._step.peer == sender else self._log.start(sender, None)
+        self._log.failed("snapshot_receive_failed", step, error)

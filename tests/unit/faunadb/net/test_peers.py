@@ -375,6 +375,7 @@ class MemorySink:
     def __init__(self, existing: bytes = b"", *, fail_at: int | None = None) -> None:
         self.data = bytearray(existing)
         self.fail_at = fail_at
+        self.errors: list[tuple[MemberId, str]] = []
 
     async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
         assert (1, b"d" * 32, b"manifest") == (sender, digest, manifest_block)
@@ -389,6 +390,19 @@ class MemorySink:
 
     async def finish(self) -> bool:
         return True
+
+    def interrupted(self, sender: MemberId, error: str) -> None:
+        self.errors.append((sender, error))
+
+
+async def test_both_sides_learn_why_a_transfer_failed(folder: Path) -> None:
+    sink, errors = MemorySink(fail_at=0), list[str]()
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
+    async with started(a, b):
+        while not sink.errors:  # a slow machine may not connect in time
+            assert not await a.network.send_snapshot(b.id, MemorySource(b"x"), errors.append)
+    assert [(a.id, "the chunk does not match the manifest")] == sink.errors
+    assert "the connection was closed" == errors[-1]
 
 
 async def test_failed_transfer_resumes_at_the_offset_of_the_receiver(folder: Path) -> None:

@@ -1,0 +1,54 @@
+"""The log events of snapshot transfers. `docs/how-to/monitor.md` describes them."""
+
+import time
+from collections import Counter
+from collections.abc import Callable
+
+import msgspec
+
+from faunadb.disk.snapshots import Manifest
+from faunadb.raft.entries import MemberId
+from faunadb.server.process.log import Logger
+
+FAILURE_INTERVAL_S = 5.0  # the leader repeats a failed transfer after every heartbeat
+
+
+class TransferStep(msgspec.Struct, frozen=True):
+    """The sending, receiving or installing of a snapshot. `manifest` is None if it is unknown."""
+
+    peer: MemberId
+    manifest: Manifest | None
+    started_s: float
+
+
+class TransferLog:
+    """Logs the end of each step, with the peer, the snapshot's index and size, and the duration."""
+
+    def __init__(self, logger: Logger, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._logger, self._now_s = logger, now_s
+        self._failures = Counter[tuple[str, MemberId]]()  # that were not logged yet
+        self._quiet_until_s: dict[tuple[str, MemberId], float] = {}
+
+    def start(self, peer: MemberId, manifest: Manifest | None) -> TransferStep:
+        """Return a step that starts now."""
+        return TransferStep(peer, manifest, self._now_s())
+
+    def succeeded(self, event: str, step: TransferStep) -> None:
+        self._logger.event(event, level="info", **self._fields(step))
+
+    def failed(self, event: str, step: TransferStep, error: str) -> None:
+        """Log a failure, at most once in `FAILURE_INTERVAL_S` for each event and peer."""
+        key, now_s = (event, step.peer), self._now_s()
+        self._failures[key] += 1
+        if now_s >= self._quiet_until_s.get(key, now_s):
+            self._quiet_until_s[key] = now_s + FAILURE_INTERVAL_S
+            fields = self._fields(step) | {"count": self._failures.pop(key), "error": error}
+            self._logger.event(event, level="warning", **fields)
+
+    def _fields(self, step: TransferStep) -> dict[str, object]:
+        return {
+            "peer": step.peer,
+            "index": step.manifest.id.index if step.manifest else 0,
+            "bytes": step.manifest.data_bytes if step.manifest else 0,
+            "duration_s": round(self._now_s() - step.started_s, 3),
+        }
