@@ -121,7 +121,7 @@ class Links:
         body = encode_message(message)
         self.out.setdefault(to, []).append(frames.encode_frame(frames.FrameType.MESSAGE, body))
 
-    def send_node(self, to: int, kind: int, body: bytes) -> bool:
+    def send_node(self, to: int, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:  # noqa: ARG002
         block = frames.encode_frame(frames.FrameType.NODE, bytes((kind,)) + body)
         self.out.setdefault(to, []).append(block)
         return True

@@ -209,7 +209,11 @@ class Random(Protocol):
 
 
 class Peers(Protocol):
-    """Connections to the other members. Messages can be lost, or reordered across connections."""
+    """Connections to the other members. Messages can be lost, or reordered across connections.
+
+    Appends and the node messages that are marked as bulk data arrive in order. All other messages
+    may overtake them, so that they are not delayed on a slow link.
+    """
 
     def set_peers(self, configuration: Configuration) -> None:
         """Connect to the members of `configuration` and disconnect from the others."""
@@ -219,7 +223,7 @@ class Peers(Protocol):
         """Queue a Raft message. It is dropped if the peer is disconnected or its queue is full."""
         ...
 
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:
+    def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:
         """Queue a non-Raft message (`node/routing/messages.py`). Return False if it was dropped."""
         ...
 

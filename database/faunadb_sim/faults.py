@@ -66,6 +66,7 @@ class FaultInjector:
         for rate, fault in (
             (options.partitions, self._partition),
             (options.clogs, self._clog),
+            (options.narrow_links, lambda: self._network.narrow(self._pick_host().id)),
             (options.stalls, self._stall),
             (options.slow_disks, self._slow_disk),
             (options.disk_errors, self._disk_error),
@@ -123,6 +124,7 @@ class FaultInjector:
         self._network.is_reliable = True
         self._network.partitioned.clear()
         for host in self._hosts.values():
+            self._network.limit_bandwidth(host.id, 0)
             host.clock.leap_us = 0
             host.disk.plan = None
             host.disk.capacity_bytes = DISK_BYTES

@@ -1,8 +1,12 @@
 """The simulated network: directed links with latency and injected faults.
 
 Raft messages can be lost, duplicated, delayed and reordered. Node messages (everything else that
-members exchange) use a connection in the product, so they arrive in order and at most once. Any
-link can be clogged, overflow, or be partitioned in one or both directions.
+members exchange) use a connection in the product, so they arrive at most once, and in order except
+that control messages overtake bulk data. Any link can be clogged, overflow, have limited bandwidth,
+or be partitioned in one or both directions.
+
+On a link with limited bandwidth, bulk data waits for all earlier bulk data. A control message waits
+for at most `QUEUE_DELAY_S` of it, which is the effect of the product's send window.
 
 Note: a partition also drops the messages that are in flight.
 """
@@ -12,13 +16,15 @@ from typing import Protocol
 
 import msgspec
 
+from faunadb.net.send_window import QUEUE_DELAY_S
 from faunadb.ports import Configuration
 from faunadb.raft.entries import MemberId
-from faunadb.raft.messages import Message, decode_message, encode_message
+from faunadb.raft.messages import AppendEntries, Message, decode_message, encode_message
 from faunadb_sim.options import LINK_MESSAGES_MAX, Options
-from faunadb_sim.scheduler import US_PER_MS, Scheduler
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler
 
 PARTITION_DETECTED = 0.5  # probability that a sender knows that its link is partitioned
+BACKLOG_US_MAX = 3 * US_PER_S  # a link with this much bulk data to transmit accepts no more
 
 
 class Inbox(Protocol):
@@ -42,7 +48,10 @@ class _Link(msgspec.Struct):
     name: str
     in_flight: int = 0
     clogged_until_us: int = 0
-    in_order_until_us: int = 0  # arrival time of the latest node message
+    in_order_until_us: int = 0  # arrival time of the latest node message that is not bulk data
+    bulk_in_order_until_us: int = 0  # that of the latest bulk data whose order is kept
+    bytes_per_s: float = 0  # 0 for unlimited bandwidth
+    busy_until_us: int = 0  # when all accepted bulk data will have been transmitted
 
 
 class Network:
@@ -70,13 +79,22 @@ class Network:
             if inbox := self._dequeue(link):
                 inbox.receive(nonce, decode_message(data))
 
+        is_bulk = isinstance(message, AppendEntries)
+        wait_us = self._transmit(link, len(data), is_bulk=is_bulk)
+        if wait_us is None:
+            return
+        if wait_us and is_bulk:
+            self._enqueue(link, self._in_order_delay_us(link, wait_us, is_bulk=True), name, arrive)
+            return
         if not self.is_reliable and scheduler.occurs(self._options.duplication):
             scheduler.record_message_fault("duplicate", name)
-            self._enqueue(link, self._raft_delay_us(name), name, arrive)
-        self._enqueue(link, self._raft_delay_us(name), name, arrive)
+            self._enqueue(link, wait_us + self._raft_delay_us(name), name, arrive)
+        self._enqueue(link, wait_us + self._raft_delay_us(name), name, arrive)
 
-    def send_node(self, sender: MemberId, to: MemberId, kind: int, body: bytes) -> bool:
-        """Send a node message after all earlier ones. Return False if there is no connection."""
+    def send_node(
+        self, sender: MemberId, to: MemberId, kind: int, body: bytes, *, is_bulk: bool
+    ) -> bool:
+        """Send a node message. Return False if there is no connection or its queue is full."""
         receiver = self.members.get(to)
         is_partitioned = (sender, to) in self.partitioned or (to, sender) in self.partitioned
         if (
@@ -85,18 +103,35 @@ class Network:
             or (is_partitioned and self._scheduler.occurs(PARTITION_DETECTED))
         ):
             return False
-        scheduler, link = self._scheduler, self._link(sender, to)
+        link = self._link(sender, to)
         if self._drops_message(link):
             return True
+        wait_us = self._transmit(link, len(body), is_bulk=is_bulk)
+        if wait_us is None:
+            return False
 
         def arrive() -> None:
             if inbox := self._dequeue(link):
                 inbox.receive_node_message(sender, kind, body)
 
-        at_us = scheduler.now_us + scheduler.uniform_us(self._fastest_us, self._slowest_us)
-        link.in_order_until_us = max(link.in_order_until_us, at_us)
-        self._enqueue(link, link.in_order_until_us - scheduler.now_us, f"{link.name} node", arrive)
+        delay_us = self._in_order_delay_us(link, wait_us, is_bulk=is_bulk)
+        self._enqueue(link, delay_us, f"{link.name} node", arrive)
         return True
+
+    def limit_bandwidth(self, member: MemberId, bytes_per_s: float) -> None:
+        """Limit each link from and to `member`. 0 removes the limit."""
+        for other in self.members:
+            self._link(member, other).bytes_per_s = bytes_per_s
+            self._link(other, member).bytes_per_s = bytes_per_s
+
+    def narrow(self, member: MemberId) -> None:
+        """Temporarily limit the bandwidth of `member`, so that even small entries take long."""
+        scheduler = self._scheduler
+        bytes_per_s = scheduler.rng.choice([2_000, 20_000])
+        scheduler.record_fault("narrow links", f"m{member} {bytes_per_s} bytes/s")
+        self.limit_bandwidth(member, bytes_per_s)
+        for_us = scheduler.uniform_us(500 * US_PER_MS, 3 * US_PER_S)
+        scheduler.after(for_us, "widen", lambda: self.limit_bandwidth(member, 0))
 
     def clog(self, sender: MemberId, to: MemberId, for_us: int) -> None:
         """Hold back the messages sent from now on until `for_us` has elapsed."""
@@ -128,6 +163,30 @@ class Network:
             self._scheduler.record_message_fault("loss", link.name)
             return True
         return False
+
+    def _transmit(self, link: _Link, size_bytes: int, *, is_bulk: bool) -> int | None:
+        """Return how long the link's bandwidth delays a message, or None if its queue is full."""
+        now_us = self._scheduler.now_us
+        wait_us = max(0, link.busy_until_us - now_us)
+        if not is_bulk:
+            return min(wait_us, int(QUEUE_DELAY_S * US_PER_S))
+        if wait_us >= BACKLOG_US_MAX:
+            self._scheduler.record_message_fault("full queue", link.name)
+            return None
+        if link.bytes_per_s:
+            wait_us += int(size_bytes * US_PER_S / link.bytes_per_s)
+            link.busy_until_us = now_us + wait_us
+        return wait_us
+
+    def _in_order_delay_us(self, link: _Link, wait_us: int, *, is_bulk: bool) -> int:
+        """Add a random latency to `wait_us`, such that no message of the same class is passed."""
+        now_us = self._scheduler.now_us
+        at_us = now_us + wait_us + self._scheduler.uniform_us(self._fastest_us, self._slowest_us)
+        if is_bulk:
+            at_us = link.bulk_in_order_until_us = max(link.bulk_in_order_until_us, at_us)
+        else:
+            at_us = link.in_order_until_us = max(link.in_order_until_us, at_us)
+        return at_us - now_us
 
     def _raft_delay_us(self, name: str) -> int:
         """Return a random latency, occasionally long enough to reorder messages."""
@@ -179,6 +238,6 @@ class SimPeers:
         if self._network.are_linked(self._own, to):
             self._network.send(self._own, self._nonce, to, message)
 
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:
+    def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:
         linked = self._network.are_linked(self._own, to)
-        return linked and self._network.send_node(self._own, to, kind, body)
+        return linked and self._network.send_node(self._own, to, kind, body, is_bulk=is_bulk)

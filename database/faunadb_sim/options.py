@@ -31,6 +31,7 @@ class Options(msgspec.Struct, frozen=True):
     latency_ms: float
     partitions: float  # half of them are one-way
     clogs: float  # a link holds its messages back and then delivers them all at once
+    narrow_links: float  # the links of a member have little bandwidth for a while
     link_messages_max: int  # in flight per link during fault injection; more are dropped
 
     disk_ms: float  # typical latency of a write and sync
@@ -127,6 +128,7 @@ def generate_options(seed: int) -> Options:
         small_volumes=maybe(0.4, 0.5, 2.0),
         compactions=maybe(0.5, 0.5, 3.0),
         burst_ms=rng.choice([0, 0, 10, 40]),
+        narrow_links=maybe(0.3, 0.3, 1.0),
     )
     if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
         return msgspec.structs.replace(options, clients=8, without_request_id=0.7)

@@ -1,37 +1,67 @@
 """An asyncio protocol that sends and receives frames on one peer connection.
 
-Frames that are queued in the same event loop iteration go out in a single write, unless they
-are large. The send queue is bounded and drops new frames when it is full, because Raft tolerates
-message loss.
+A frame is either a *control* frame, such as a heartbeat, or a *bulk* frame, such as log entries.
+Each class is delivered in order, but control frames overtake bulk frames. Bulk frames are written
+only as far as the `SendWindow` allows. Those that do not fit wait in a queue, whose bytes are sent
+as FRAGMENT frames, so that a control frame never waits for the end of a large frame.
+
+Small frames that are queued in the same event loop iteration go out in a single write. Both queues
+are bounded and drop new frames when they are full, because Raft tolerates message loss.
 
 Note: a channel is never reopened. Once `closed` is set, it stays set.
 """
 
 import asyncio
-from collections.abc import Iterator
-from itertools import groupby
+from collections import deque
 from typing import Any, Protocol, cast
 
 from faunadb.errors import Malformed
-from faunadb.net.frames import FRAME_BYTES_MAX, Frame, FrameReader, FrameType, encode_frame
+from faunadb.net.frames import (
+    FRAME_BYTES_MAX,
+    Frame,
+    FrameReader,
+    FrameType,
+    decode_count,
+    encode_count,
+    encode_frame,
+)
+from faunadb.net.send_window import ACK_EVERY_BYTES, SendWindow
 
 # How long a non-urgent frame waits for an urgent one. This is longer than a typical write, so the
 # commit notification for a client's write can share a packet with its next write. A member that
 # must serve a read is notified by an urgent frame.
 COALESCE_DELAY_S = 0.005
-QUEUE_BYTES_MAX = 32 * 1024 * 1024  # enough for two messages of the maximum size
-PIECE_BYTES = 128 * 1024  # of a large frame; a piece stays in the CPU cache while it is encrypted
+QUEUE_BYTES_MAX = 32 * 1024 * 1024  # a queue of this size accepts no further frame
+CONTROL_BYTES_MAX = 16 * 1024  # a larger frame is always a bulk frame
+FRAGMENT_BYTES_MAX = 128 * 1024  # a fragment stays in the CPU cache while it is encrypted
+_US_PER_S = 1_000_000
+_OWN_FRAME_TYPES = frozenset({FrameType.FRAGMENT, FrameType.ACK, FrameType.PING, FrameType.PONG})
 
 
-def _pieces(parts: list[bytes]) -> Iterator[bytes | memoryview]:
-    """Yield the content of `parts`, with small parts joined and large ones split."""
-    for is_large, run in groupby(parts, lambda part: len(part) > PIECE_BYTES):
-        if is_large:
-            for part in run:
-                view = memoryview(part)
-                yield from (view[at : at + PIECE_BYTES] for at in range(0, len(view), PIECE_BYTES))
-        elif joined := b"".join(run):
-            yield joined
+class _ByteQueue:
+    """A queue of bytes that does not copy them until they are taken."""
+
+    def __init__(self) -> None:
+        self._parts = deque[memoryview]()
+        self.size_bytes = 0
+
+    def add(self, data: bytes) -> None:
+        if data:
+            self._parts.append(memoryview(data))
+            self.size_bytes += len(data)
+
+    def take(self, bytes_max: int) -> bytes | memoryview:
+        """Remove and return up to `bytes_max` bytes."""
+        taken = []
+        while self._parts and bytes_max:
+            part = self._parts.popleft()
+            if len(part) > bytes_max:
+                self._parts.appendleft(part[bytes_max:])
+                part = part[:bytes_max]
+            taken.append(part)
+            bytes_max -= len(part)
+            self.size_bytes -= len(part)
+        return taken[0] if len(taken) == 1 else b"".join(taken)
 
 
 class ChannelHandler(Protocol):
@@ -54,9 +84,13 @@ class Channel(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._reader = FrameReader()
-        self._out: list[bytes] = []
+        self._fragment_reader = FrameReader()  # reassembles the peer's bulk frames
+        self._received_bytes = self._acked_bytes = 0
+        self._window = SendWindow(self._loop.time())
+        self._out: list[bytes] = []  # the frames of the next write
         self._out_bytes = 0
-        self._paused = False
+        self._bulk = _ByteQueue()  # the encoded bulk frames that did not fit in the window
+        self._is_authenticated = self._paused = False
         self._scheduled: asyncio.Handle | None = None
         self._coalesce_timer: asyncio.TimerHandle | None = None
         self.closed = False
@@ -70,28 +104,44 @@ class Channel(asyncio.Protocol):
         certificate: dict[str, Any] | None = self._transport.get_extra_info("peercert")
         return certificate
 
-    def allow_large_frames(self) -> None:
-        """Accept frames up to the full size limit. Call this once the peer is authenticated."""
-        self._reader.body_bytes_max = FRAME_BYTES_MAX
+    def set_authenticated(self) -> None:
+        """Accept large frames and fragments from now on, and respond to pings."""
+        self._is_authenticated = True
+        self._reader.body_bytes_max = self._fragment_reader.body_bytes_max = FRAME_BYTES_MAX
 
-    def send(self, kind: FrameType, body: bytes, rest: bytes = b"", *, urgent: bool = True) -> bool:
-        """Queue a frame, and return False if it was dropped. Frames are sent in call order.
+    def send(self, kind: FrameType, body: bytes, *, urgent: bool = True) -> bool:
+        """Queue a control frame, and return False if it was dropped.
 
-        A non-urgent frame is sent with the next urgent one, or after `COALESCE_DELAY_S`. `rest`
-        continues `body`, and is not copied if it is large.
+        A non-urgent frame is sent with the next urgent one, or after `COALESCE_DELAY_S`. A frame of
+        more than `CONTROL_BYTES_MAX` is sent as a bulk frame.
         """
-        if self.closed or self._out_bytes + len(body) + len(rest) > QUEUE_BYTES_MAX:
+        if len(body) > CONTROL_BYTES_MAX:
+            return self.send_bulk(kind, body)
+        if self.closed or self._out_bytes >= QUEUE_BYTES_MAX:
+            return False
+        self._add_to_write(encode_frame(kind, body))
+        self._schedule_flush(urgent=urgent)
+        return True
+
+    def send_bulk(self, kind: FrameType, body: bytes, rest: bytes = b"") -> bool:
+        """Queue a bulk frame, and return False if it was dropped.
+
+        `rest` continues `body`, which saves a copy if it is large.
+        """
+        if self.closed or self._bulk.size_bytes >= QUEUE_BYTES_MAX:
             return False
         frame = encode_frame(kind, body, rest)
-        self._out += frame, rest
-        self._out_bytes += len(frame) + len(rest)
-        if self._paused or self._scheduled:
-            return True
-        if urgent:
-            self._scheduled = self._loop.call_soon(self._flush)
-        elif self._coalesce_timer is None:
-            self._coalesce_timer = self._loop.call_later(COALESCE_DELAY_S, self._flush)
+        if not self._bulk.size_bytes and len(frame) + len(rest) <= self._fragment_bytes():
+            self._add_to_write(frame + rest)
+        else:
+            self._bulk.add(frame)
+            self._bulk.add(rest)
+        self._schedule_flush(urgent=True)
         return True
+
+    def ping(self) -> None:
+        """Request a PONG, which updates `last_received_s` and measures the round-trip time."""
+        self.send(FrameType.PING, encode_count(int(self._loop.time() * _US_PER_S)))
 
     def flush_urgent(self) -> None:
         """Write the queued frames now if one is urgent, instead of in the next loop iteration."""
@@ -99,7 +149,7 @@ class Channel(asyncio.Protocol):
             self._flush()
 
     def close(self) -> None:
-        """Flush the queued frames and close the connection."""
+        """Flush the queued frames, as far as the window allows, and close the connection."""
         self._flush()
         if self._transport is not None:
             self._transport.close()
@@ -116,16 +166,46 @@ class Channel(asyncio.Protocol):
         if self._coalesce_timer is not None:
             self._coalesce_timer.cancel()
             self._coalesce_timer = None
-        if self._transport is None or self.closed or self._paused or not self._out:
+        transport = self._transport
+        while transport is not None and not (self.closed or self._paused or transport.is_closing()):
+            if self._bulk.size_bytes and (size_bytes := self._fragment_bytes()) > 0:
+                self._add_to_write(encode_frame(FrameType.FRAGMENT, self._bulk.take(size_bytes)))
+            if not self._out:
+                return
+            frames, self._out, self._out_bytes = self._out, [], 0
+            transport.write(b"".join(frames))
+
+    def _fragment_bytes(self) -> int:
+        """Return how many bytes of bulk data the next frame may carry."""
+        return min(FRAGMENT_BYTES_MAX, self._window.available_bytes(self._loop.time()))
+
+    def _add_to_write(self, frame: bytes) -> None:
+        self._out.append(frame)
+        self._out_bytes += len(frame)
+        self._window.on_written(len(frame))
+
+    def _schedule_flush(self, *, urgent: bool) -> None:
+        if self._paused or self._scheduled:
             return
-        parts, is_small = self._out, self._out_bytes <= PIECE_BYTES
-        self._out, self._out_bytes = [], 0
-        if is_small:
-            self._transport.write(b"".join(parts))
-            return
-        for piece in _pieces(parts):
-            if not self._transport.is_closing():
-                self._transport.write(piece)
+        if urgent:
+            self._scheduled = self._loop.call_soon(self._flush)
+        elif self._coalesce_timer is None:
+            self._coalesce_timer = self._loop.call_later(COALESCE_DELAY_S, self._flush)
+
+    def _on_frame(self, frame: Frame) -> None:
+        if frame.kind not in _OWN_FRAME_TYPES or not self._is_authenticated:
+            self._handler.on_frame(self, frame)
+        elif frame.kind is FrameType.FRAGMENT:
+            for completed in self._fragment_reader.feed(frame.body):
+                self._handler.on_frame(self, completed)
+        elif frame.kind is FrameType.ACK:
+            self._window.on_acked(decode_count(frame.body))
+            if self._bulk.size_bytes:
+                self._schedule_flush(urgent=True)
+        elif frame.kind is FrameType.PING:
+            self.send(FrameType.PONG, frame.body)
+        else:
+            self._window.on_round_trip(self._loop.time() - decode_count(frame.body) / _US_PER_S)
 
     # ------------------------------------------------------------ asyncio
 
@@ -136,10 +216,15 @@ class Channel(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self.last_received_s = self._loop.time()
+        self._received_bytes += len(data)
+        if self._received_bytes - self._acked_bytes >= ACK_EVERY_BYTES:
+            self._acked_bytes = self._received_bytes
+            self.send(FrameType.ACK, encode_count(self._acked_bytes))
+            self._flush()  # the peer sends more while this member handles the frames
         try:
             for frame in self._reader.feed(data):
                 if not self.closed:
-                    self._handler.on_frame(self, frame)
+                    self._on_frame(frame)
         except Malformed:
             self.abort()
 
@@ -153,5 +238,5 @@ class Channel(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name
         self.closed = True
         self._flush()
-        self._out.clear()
+        self._out, self._bulk = [], _ByteQueue()
         self._handler.on_close(self)

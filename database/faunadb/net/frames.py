@@ -34,8 +34,8 @@ class FrameType(IntEnum):
     HELLO = 1
     WELCOME = 2
     REJECTION = 3
-    PING = 4
-    PONG = 5
+    PING = 4  # u64 time of the sender, in microseconds
+    PONG = 5  # the body of the PING
     MESSAGE = 6  # a Raft message (`raft.messages`)
     NODE = 7  # a one-byte message kind, then a non-Raft message
     SNAPSHOT_BEGIN = 8  # msgpack of (digest, manifest)
@@ -43,6 +43,8 @@ class FrameType(IntEnum):
     SNAPSHOT_END = 10
     SNAPSHOT_ACK = 11  # u64 offset of the next chunk; in reply to BEGIN, also a u8 window
     SNAPSHOT_DONE = 12  # one byte: 1 if the snapshot is complete and durable
+    FRAGMENT = 13  # the next bytes of a second stream of frames (`channel.py`)
+    ACK = 14  # u64 number of bytes received on this connection
 
 
 _FRAME_TYPES = {int(kind): kind for kind in FrameType}
@@ -53,7 +55,7 @@ class Frame(msgspec.Struct, frozen=True, gc=False):
     body: bytes
 
 
-def encode_frame(kind: FrameType, body: bytes, rest: bytes = b"") -> bytes:
+def encode_frame(kind: FrameType, body: bytes | memoryview, rest: bytes = b"") -> bytes:
     """Encode one frame, whose body must not exceed `FRAME_BYTES_MAX`.
 
     `rest` continues `body`. It is not copied into the result, so the caller must send it next.
@@ -287,6 +289,18 @@ def decode_begin(body: bytes) -> tuple[bytes, bytes]:
         return _begin_decoder.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise Malformed(f"invalid SNAPSHOT_BEGIN frame: {error}") from error
+
+
+def encode_count(count: int) -> bytes:
+    """Encode the body of a PING or ACK frame."""
+    return _OFFSET.pack(count)
+
+
+def decode_count(body: bytes) -> int:
+    """Decode the result of `encode_count`. Raises `Malformed`."""
+    if len(body) != _OFFSET.size:
+        raise Malformed(f"expected a number of {_OFFSET.size} bytes, got {len(body)} bytes")
+    return int.from_bytes(body, "little")
 
 
 def encode_chunk(offset: int, data: bytes = b"") -> bytes:

@@ -4,6 +4,10 @@ Each pair of members has two connections. A member sends messages on its outboun
 them on its inbound link, so simultaneous dials need no tie-break. Each snapshot transfer uses a
 connection of its own (`snapshot_transfer.py`).
 
+Appends, forwarded queries, their responses and snapshot chunks are bulk frames. All other messages
+overtake them (`channel.py`). An empty append is a bulk frame too, because a follower would reject
+it if it arrived before the entries that it follows.
+
 A peer is reported as *lost* when its connection is reset and the next dial is refused. This shows
 that its process has exited, without waiting for a timeout.
 
@@ -47,7 +51,7 @@ from faunadb.net.tls import (
 )
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
-from faunadb.raft.messages import Heartbeat, Message, decode_message, encode_message
+from faunadb.raft.messages import AppendEntries, Heartbeat, Message, decode_message, encode_message
 
 _CLOSE_TIMEOUT_S = 1.0
 
@@ -238,18 +242,23 @@ class PeerNetwork:
 
     def send(self, to: MemberId, message: Message) -> None:
         link = self._outbound.get(to)
-        if link is not None and link.established and link.channel is not None:
+        if link is None or not link.established or link.channel is None:
+            return
+        body = encode_message(message)
+        if isinstance(message, AppendEntries):
+            link.channel.send_bulk(FrameType.MESSAGE, b"", body)
+        else:
             # A heartbeat of round 0 only announces the commit index. A busy client usually writes
             # again soon, so let the heartbeat share a packet with that append.
             is_commit_notice = isinstance(message, Heartbeat) and message.round == 0
-            link.channel.send(
-                FrameType.MESSAGE, encode_message(message), urgent=not is_commit_notice
-            )
+            link.channel.send(FrameType.MESSAGE, body, urgent=not is_commit_notice)
 
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:
+    def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:
         link = self._outbound.get(to)
         if link is None or not link.established or link.channel is None:
             return False
+        if is_bulk:
+            return link.channel.send_bulk(FrameType.NODE, bytes((kind,)), body)
         return link.channel.send(FrameType.NODE, bytes((kind,)) + body)
 
     def flush(self) -> None:
@@ -407,6 +416,7 @@ class _OutboundLink:
             try:
                 async with asyncio.timeout(settings.connect_timeout_s):
                     await self._connect(str(address), port, host)
+                async with asyncio.timeout(settings.connect_timeout_s):
                     return await self._handshake
             except ConnectionRefusedError:
                 continue
@@ -437,7 +447,7 @@ class _OutboundLink:
             if now_s - self.channel.last_received_s > self._network.settings.idle_timeout_s:
                 self.channel.abort()
             else:
-                self.channel.send(FrameType.PING, b"")
+                self.channel.ping()
 
     # ------------------------------------------------------------ ChannelHandler
 
@@ -458,8 +468,6 @@ class _OutboundLink:
                 self._network.rejections[self.peer.id] = rejection
                 self._network.handler.on_rejected(self.peer.id, rejection)
             self._finish_handshake(accepted=False)
-        elif frame.kind is FrameType.PONG:
-            return
         elif self.established and self._purpose is ConnectionPurpose.SNAPSHOT:
             self.frames.put(frame)
         else:
@@ -474,7 +482,8 @@ class _OutboundLink:
             return
         self._network.record_hello(hello)
         self._network.rejections.pop(self.peer.id, None)
-        channel.allow_large_frames()
+        channel.set_authenticated()
+        channel.ping()  # measure the round trip before bulk data lengthens it
         self.established = True
         self._finish_handshake(accepted=True)
 
@@ -525,8 +534,6 @@ class _InboundLink:
         hello = self._hello
         if hello is None:
             self._on_hello(channel, frame)
-        elif frame.kind is FrameType.PING:
-            channel.send(FrameType.PONG, b"")
         elif hello.purpose is ConnectionPurpose.SNAPSHOT:
             self._frames.put(frame)
         elif frame.kind is FrameType.MESSAGE:
@@ -562,7 +569,7 @@ class _InboundLink:
         self._on_authenticated()
         network.record_hello(hello)
         network.connect_if_unknown(hello)
-        channel.allow_large_frames()
+        channel.set_authenticated()
         own = make_hello(network.identity, network.name, network.version)
         channel.send(FrameType.WELCOME, encode_body(own))
         if hello.purpose is ConnectionPurpose.SNAPSHOT and network.sink is not None:

@@ -103,7 +103,7 @@ async def send(
         if offset < source.data_bytes and len(in_flight) < window:
             await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # also yields between chunks
             data = await source.chunk(offset)
-            channel.send(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset), data)
+            channel.send_bulk(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset), data)
             in_flight.append(offset)
             offset += len(data)
             next_send_s = max(next_send_s + len(data) / bytes_per_s, loop.time())

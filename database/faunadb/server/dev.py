@@ -46,7 +46,7 @@ class NoPeers:
         raise AssertionError(f"`faunadb dev` has no peers, but sent to member {to}: {message}")
 
     # required by `Peers`
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:  # noqa: ARG002
+    def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:  # noqa: ARG002
         return False
 
 

@@ -213,7 +213,7 @@ class Host:
     def send(self, to: MemberId, message: Message) -> None:
         self._send(to, message)
 
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:
+    def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:
         return self._send(to, (kind, body))
 
     def _send(self, to: MemberId, message: Message | tuple[int, bytes]) -> bool:

@@ -1,8 +1,9 @@
 """Messages between members other than Raft's: forwarded queries, read points and status reports.
 
 Each message is a tagged MessagePack array in a peer frame of kind `NODE_MESSAGE_KIND`. The tags and
-the field order are part of the wire format. A connection loses or reorders messages only when it
-breaks, and both sides are then notified.
+the field order are part of the wire format. A connection loses messages only when it breaks, and
+both sides are then notified. Forwarded queries and their responses are bulk data, which the other
+messages may overtake. `CancelForward` is repeated, so it may arrive before its query.
 
 The safety rules cited here are listed in `docs/internals/safety.md`.
 """

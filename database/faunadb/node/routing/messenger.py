@@ -7,6 +7,8 @@ from faunadb.node.routing.messages import (
     BATCH_BYTES_MAX,
     NODE_MESSAGE_KIND,
     Batchable,
+    Forward,
+    Forwarded,
     NodeMessage,
     encode_in_batches,
     encode_node_message,
@@ -26,13 +28,14 @@ class Messenger:
 
     def send(self, to: MemberId, message: NodeMessage) -> bool:
         """Send a message, and return whether the connection accepted it."""
-        return self._peers.send_node(to, NODE_MESSAGE_KIND, encode_node_message(message))
+        body, is_bulk = encode_node_message(message), isinstance(message, Forward | Forwarded)
+        return self._peers.send_node(to, NODE_MESSAGE_KIND, body, is_bulk=is_bulk)
 
     def send_all(self, to: MemberId, messages: Batchable) -> int:
         """Send messages in order until one is refused, and return how many were accepted."""
         sent_count = 0
         for count, body in encode_in_batches(messages, BATCH_BYTES_MAX):
-            if not self._peers.send_node(to, NODE_MESSAGE_KIND, body):
+            if not self._peers.send_node(to, NODE_MESSAGE_KIND, body, is_bulk=True):
                 break
             sent_count += count
         return sent_count

@@ -21,8 +21,18 @@ from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.snapshot_transfer import WINDOW_CHUNKS
 from faunadb.net.tls import Credentials, client_context
 from faunadb.ports import Identity
-from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
-from faunadb.raft.messages import Message, PreVoteRequest
+from faunadb.raft.entries import (
+    Configuration,
+    Entry,
+    EntryId,
+    EntryKind,
+    Index,
+    MemberId,
+    Peer,
+    Term,
+    join_entries,
+)
+from faunadb.raft.messages import AppendEntries, Message, PreVoteRequest
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "0f" * 16
@@ -164,6 +174,26 @@ async def test_messages_arrive_with_their_sender(folder: Path) -> None:
         hello = b.network.last_hello(a.id)
         assert hello is not None
         assert (a.identity.nonce, "0.1") == (hello.nonce, hello.version)
+
+
+async def test_control_messages_overtake_bulk_data(folder: Path) -> None:
+    """An empty append stays behind the entries that it follows."""
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
+    entry = Entry.make(Term(1), Index(2), EntryKind.DATA, bytes(1_000_000))
+    append = AppendEntries(
+        a.id, Term(1), EntryId(Term(1), Index(1)), Index(1), join_entries([entry])
+    )
+    empty_append = AppendEntries(a.id, Term(1), entry.id, Index(1), b"")
+    async with started(a, b):
+        await until(lambda: a.network.is_connected(b.id))
+        a.network.send(b.id, append)
+        a.network.send(b.id, empty_append)
+        a.network.send_node(b.id, 1, b"query", is_bulk=True)
+        a.network.send_node(b.id, 1, b"status")
+        a.network.send(b.id, pre_vote(1))
+        await until(lambda: len(b.handler.node_messages) == 2)
+    assert [pre_vote(1), append, empty_append] == [message for *_, message in b.handler.messages]
+    assert [b"status", b"query"] == [body for *_, body in b.handler.node_messages]
 
 
 @pytest.mark.parametrize(
