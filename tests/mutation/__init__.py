@@ -13,6 +13,7 @@ from mutation.batches import MUTATIONS as BATCHES
 from mutation.databases import MUTATIONS as DATABASES
 from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
+from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
@@ -22,6 +23,7 @@ from mutation.transactions import MUTATIONS as TRANSACTIONS
 MUTATIONS: tuple[Mutation, ...] = (
     *RAFT,
     *DISK,
+    *NETWORK,
     *NODE,
     *STATE,
     *TRANSACTIONS,

@@ -87,16 +87,28 @@ class Network:
                 member, "iptables", "-A", "INPUT", "-s", host, *match_randomly, "-j", "DROP"
             )
 
-    def limit_bandwidth(self, member: int, rate: str) -> None:
-        """Limit outbound traffic to `rate`, such as "2mbit". Up to 0.4 s of traffic is queued."""
-        bucket = ("tbf", "rate", rate, "burst", "16kb", "latency", "400ms")
+    def limit_bandwidth(
+        self, member: int, rate: str, queue: str = "400ms", burst: str = "16kb"
+    ) -> None:
+        """Limit outbound traffic to `rate`, such as "2mbit". Traffic is dropped beyond `queue`."""
+        bucket = ("tbf", "rate", rate, "burst", burst, "latency", queue)
         self._run_in(member, "tc", "qdisc", "add", "dev", "eth0", "root", *bucket)
+
+    def limit_inbound_bandwidth(self, member: int, rate: str, queue: str, burst: str) -> None:
+        """Limit inbound traffic in the hub, like a router whose queue the senders cannot see."""
+        bucket = ("tbf", "rate", rate, "burst", burst, "latency", queue)
+        self._tc_in_hub("add", member, *bucket)
 
     def heal(self) -> None:
         """Remove all link faults."""
         for address in self.member_addresses:
             self._run_in(address.id, "iptables", "-F")
             self._run_in(address.id, "tc", "qdisc", "del", "dev", "eth0", "root", check=False)
+            self._tc_in_hub("del", address.id, check=False)
+
+    def _tc_in_hub(self, verb: str, member: int, *arguments: str, check: bool = True) -> None:
+        command = ("tc", "qdisc", verb, "dev", f"member{member}", "root", *arguments)
+        _run("nsenter", f"--net=/proc/{self._hub}/ns/net", *command, check=check)
 
     def _others(self, member: int, peers: Sequence[int]) -> list[str]:
         return [

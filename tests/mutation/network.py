@@ -1,0 +1,46 @@
+"""Mutations of the handling of bulk data between members (safety rule M18)."""
+
+from mutation.model import Mutation
+
+TESTS = "tests/unit/faunadb"
+CHANNEL = f"{TESTS}/net/test_channel.py"
+
+MUTATIONS = (
+    Mutation(
+        name="bulk data ignores the send window",
+        file="net/channel.py",
+        old="min(FRAGMENT_BYTES_MAX, self._window.available_bytes(self._loop.time()))",
+        new="FRAGMENT_BYTES_MAX",
+        test=f"{CHANNEL}::test_full_bulk_queue_does_not_hold_back_control_frames",
+    ),
+    Mutation(
+        name="send window keeps its size on an idle connection",
+        file="net/send_window.py",
+        old=" * period_s / elapsed_s)",
+        new=")",
+        test=f"{CHANNEL}::test_window_shrinks_while_the_connection_is_idle",
+    ),
+    Mutation(
+        name="small bulk frame overtakes a fragmented one",
+        file="net/channel.py",
+        old="if not self._bulk.size_bytes and len(frame)",
+        new="if len(frame)",
+        test=f"{CHANNEL}::test_frames_of_each_class_arrive_intact_and_in_order",
+    ),
+    Mutation(
+        name="probe carries a large entry",
+        file="raft/leader.py",
+        old="return any(size > PROBE_BYTES_MAX for size in sizes)",
+        new="return False",
+        test=f"{TESTS}/raft/test_replication.py"
+        "::test_large_entry_is_sent_once_while_heartbeats_overtake_the_probe",
+    ),
+    Mutation(
+        name="write is resent at once to every leader",
+        file="node/routing/router.py",
+        old=" or pending.is_held_back(leader, now_s):",
+        new=":",
+        test=f"{TESTS}/node/routing/test_router.py"
+        "::test_write_that_outlived_two_leaders_is_resent_with_growing_delays",
+    ),
+)
