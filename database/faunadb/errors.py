@@ -140,7 +140,7 @@ class KeysUnreachable(Unavailable):
 
 
 class Contended(Unavailable):
-    """All five attempts conflicted with other writes. Nothing was applied."""
+    """Every attempt conflicted, or the data stayed reserved for too long. Nothing was applied."""
 
     code = "contended_transaction"
     http_status = 409

@@ -122,8 +122,36 @@ MUTATIONS = (
     Mutation(
         name="worker result is accepted after the leader has resigned",
         file="node/leader/leader.py",
-        old="elif self._resigned:\n            done(NotLeader())\n        elif isinstance",
-        new="elif isinstance",
+        old="if self._resigned:\n            done(NotLeader())\n        elif not isinstance",
+        new="if not isinstance",
         test=f"{NODE}/leader/test_leader.py::test_long_write_is_not_proposed_after_deadline_or_resignation",
+    ),
+    Mutation(
+        name="short writes ignore a reservation",
+        file="node/leader/reservations.py",
+        old="if write.has_waited or not self.blocks(write, evaluated, ts):",
+        new="if True:",
+        test=f"{NODE}/leader/test_reservations.py::test_long_write_commits_at_its_second_attempt",
+    ),
+    Mutation(
+        name="reservation holds back a revocation",
+        file="node/leader/reservations.py",
+        old=" and not _changes_catalog(effects)\n",
+        new="\n",
+        test=f"{NODE}/leader/test_reservations.py::test_only_conflicting_writes_to_documents_wait",
+    ),
+    Mutation(
+        name="reservations follow each other without a pause",
+        file="node/leader/reservations.py",
+        old="now_s + (now_s - reservation.first_held_s)",
+        new="now_s",
+        test=f"{NODE}/leader/test_reservations.py::test_back_to_back_reservations_leave_half_of_the_time_to_other_writes",
+    ),
+    Mutation(
+        name="retry starts before earlier writes are applied",
+        file="node/leader/leader.py",
+        old="self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))",
+        new="start()",
+        test=f"{NODE}/leader/test_reservations.py::test_retry_sees_the_writes_that_were_in_flight",
     ),
 )

@@ -144,6 +144,7 @@ class Write(msgspec.Struct):
     query: Query
     deadline_s: float
     done: Done
+    has_waited: bool = False  # for a reservation; see `leader/reservations.py`
 
 
 class Read(msgspec.Struct):

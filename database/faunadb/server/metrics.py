@@ -171,6 +171,7 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
     admission, workers = running.node.member.tenant_admission, running.workers
+    reservations = running.node.member.leadership.reservation_counts
     for name, help_text, value in (
         (
             "requests_over_rate",
@@ -191,6 +192,21 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
             "queries_cancelled",
             "Long queries stopped because their client disconnected.",
             workers.cancellations_total,
+        ),
+        (
+            "reservations",
+            "Long writes that reserved their read set after a conflict. Only the leader counts.",
+            reservations.granted,
+        ),
+        (
+            "reservation_waits",
+            "Short writes that waited for the reservation of a long write.",
+            reservations.writes_delayed,
+        ),
+        (
+            "reservation_refusals",
+            "Writes that failed because they could not wait any longer for a reservation.",
+            reservations.writes_refused,
         ),
     ):
         yield _counter(name, help_text, value)

@@ -528,6 +528,7 @@ class QueryView:
             only_frees_space(self._buffer),
             stored + stored_bytes(writes),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
+            database=self.schema.scope,
         )
 
 

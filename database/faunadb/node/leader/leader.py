@@ -4,7 +4,8 @@ A `Leader` exists for one term. It evaluates a write at the tip (the applied sta
 log entries) and appends the result without yielding to the event loop. No other write can
 intervene, so no validation is needed (safety rule 1). A query that exceeds the step budget runs in
 a worker process instead. Its effects are checked for conflicts with the writes made meanwhile, and
-it is evaluated again on a conflict, by default up to five times in total.
+it is evaluated again on a conflict, by default up to five times in total. For those attempts it
+reserves what it has read, and conflicting writes wait (`reservations.py`).
 
     write ─┬─ known request ID ─────────────► stored response, after ReadIndex
            ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
@@ -56,9 +57,10 @@ from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX, PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.leader.read_index import ReadIndexBatcher
+from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write
+from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write, tenant_path
 from faunadb.node.run_queue import RunQueue, Work
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
@@ -147,6 +149,7 @@ class Leader:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
+        reservation_counts: ReservationCounts,
     ) -> None:
         self._core, self._run_queue = core, run_queue
         self.term = core.term
@@ -156,6 +159,7 @@ class Leader:
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
         self.proposals = Proposals(core, run_queue, admission)
+        self._reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.background_index = Index(0)  # the entry of the latest background step
         self._is_staging = False
@@ -227,6 +231,21 @@ class Leader:
             else:
                 self._run_queue.run(partial(self.write, [each.write]))
 
+    def advance_reservations(self, *, expire: bool = False) -> None:
+        """Carry out the reservations' decisions. `expire` also checks the deadlines of writes."""
+        if not self._reservations.is_active:
+            return
+        now_s, defer = self._clock.monotonic_s(), self._run_queue.defer
+        if expire:
+            self._reservations.expire(now_s)
+        decided = self._reservations.advance(now_s)
+        for write in decided.resumed:
+            defer(partial(self.write, [write]), tenant_path(write))
+        for attempt in decided.started:
+            defer(partial(self._retry_in_worker, attempt), tenant_path(attempt.write))
+        for write, error in decided.refused:
+            write.done(error)
+
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
         if not self.has_lease or self._is_staging:
@@ -280,6 +299,8 @@ class Leader:
     def resign(self) -> None:
         """Fail all waiting requests after leadership is lost. The router may then resend them."""
         self._tip.close()
+        for write in self._reservations.close():
+            write.done(NotLeader())
         self.read_index.resign()
         self.proposals.resign()
         self._resigned, self._is_staging = True, False
@@ -326,13 +347,15 @@ class Leader:
             self._reply_when_confirmed(known.response, done)
         return True
 
-    def _evaluate(self, write: Write, now_us: int | None, attempts_left: int) -> None:
+    def _evaluate(
+        self, write: Write, now_us: int | None, attempts_left: int, conflict: Conflict | None = None
+    ) -> None:
         """Make one attempt, at the tip if possible.
 
         An attempt after a conflict also starts here. The worker may have loaded the pages or found
         the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
         """
-        query = write.query
+        query, reservations = write.query, self._reservations
         try:
             if not self._accepts_client_timestamp(query.last_txn_ts):
                 write.done(NotLeader())
@@ -342,38 +365,73 @@ class Leader:
         except InvalidRequest as error:
             write.done(error)
         except OverBudget:
-            done = partial(self._on_worker_result, write, attempts_left)
-            self._tip.evaluate_in_worker(query, self._counter.issue(now_us), write.deadline_s, done)
+            attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
+            if conflict is None:
+                ts, done = self._counter.issue(now_us), partial(self._on_worker_result, attempt)
+                self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
+            else:
+                reservations.request(attempt, conflict)
         else:
-            evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
-            self._finish_write(write, evaluated, ts)
+            if reservations.is_active and reservations.hold(
+                write, evaluated, ts, self._clock.monotonic_s()
+            ):
+                self.advance_reservations()
+            else:
+                evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
+                self._finish_write(write, evaluated, ts)
+
+    def _retry_in_worker(self, attempt: Attempt) -> None:
+        """Start an attempt once every earlier write is applied, because workers cannot see the tip.
+
+        Otherwise it would conflict with the writes that were in flight when its reservation began.
+        """
+        write, done = attempt.write, partial(self._on_worker_result, attempt)
+        if self._is_staging:
+            self._held.append(partial(self._retry_in_worker, attempt))
+        elif self._resigned:
+            write.done(NotLeader())
+        else:
+            ts = self._counter.issue(self._cluster_clock.now_us())
+            start = partial(self._tip.evaluate_in_worker, write.query, ts, write.deadline_s, done)
+            self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
 
     def _on_worker_result(
-        self, write: Write, attempts_left: int, outcome: Evaluated | FaunaError
+        self, attempt: Attempt, outcome: Evaluated | FaunaError | NotLeader
     ) -> None:
-        query, done = write.query, write.done
         if self._is_staging:
-            self._held.append(partial(self._on_worker_result, write, attempts_left, outcome))
-        elif self._resigned:
+            self._held.append(partial(self._on_worker_result, attempt, outcome))
+            return
+        done = attempt.write.done
+        self._reservations.release(attempt.write)
+        if self._resigned:
             done(NotLeader())
-        elif isinstance(outcome, FaunaError):
+        elif not isinstance(outcome, Evaluated):
             done(outcome)
-        elif self._clock.monotonic_s() >= write.deadline_s:
+        elif self._clock.monotonic_s() >= attempt.write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the query finished."))
         else:
-            now_us = self._cluster_clock.now_us()
-            ts = self._counter.issue(now_us)
-            if _is_request_id_expired(query, ts):
-                done(DeadlineExceeded(_WRITE_TOO_SLOW))
-            elif self._handle_retry(write, now_us):
-                return  # another attempt with this request ID finished first
-            elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
-                retries = query.attempts_max - attempts_left
-                self._finish_write(write, _with_retry_count(outcome, retries), ts)
-            elif attempts_left > 1:
-                self._evaluate(write, now_us, attempts_left - 1)
-            else:
-                done(Contended(_CONTENDED))
+            self._validate(attempt, outcome)
+        self.advance_reservations()
+
+    def _validate(self, attempt: Attempt, outcome: Evaluated) -> None:
+        """Propose the result of a worker, or make another attempt if it has a conflict."""
+        write, attempts_left = attempt.write, attempt.attempts_left
+        query, now_us = write.query, self._cluster_clock.now_us()
+        ts = self._counter.issue(now_us)
+        conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s)
+        if _is_request_id_expired(query, ts):
+            write.done(DeadlineExceeded(_WRITE_TOO_SLOW))
+        elif self._handle_retry(write, now_us):
+            return  # another attempt with this request ID finished first
+        elif self._reservations.blocks(write, outcome, ts):
+            self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
+        elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
+            retries = query.attempts_max - attempts_left
+            self._finish_write(write, _with_retry_count(outcome, retries), ts)
+        elif attempts_left > 1:
+            self._evaluate(write, now_us, attempts_left - 1, conflict)
+        else:
+            write.done(Contended(_CONTENDED))
 
     def _finish_write(self, write: Write, evaluated: Evaluated, ts: int) -> None:
         query, done, writes = write.query, write.done, evaluated.writes

@@ -11,6 +11,7 @@ from faunadb.model.codec import Command, EnableWrites, LeaseWorker
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.leader.leader import Leader
+from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import NotLeader, Write, tenant_path
@@ -48,6 +49,7 @@ class Leadership:
     ) -> None:
         self.own_id = core.member
         self.leader: Leader | None = None
+        self.reservation_counts = ReservationCounts()
         self._core, self._state, self._engine, self._workers = core, state, engine, workers
         self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
         self._ids: IdSource | None = None
@@ -142,6 +144,7 @@ class Leadership:
             clock=self._clock,
             cluster_clock=self._cluster_clock,
             admission=self._admission,
+            reservation_counts=self.reservation_counts,
         )
         self.check_lease()
         if not self.leader.has_lease:  # The lease makes document IDs unique (safety rule 27).
@@ -172,9 +175,10 @@ class Leadership:
             self._state.run_queue.defer(self._run_background_step)
 
     def tick(self) -> None:
-        """Fail the proposals that are past their deadline, and continue background work."""
+        """Fail the writes that are past their deadline, and continue background work."""
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
+            self.leader.advance_reservations(expire=True)
             self._run_background_step()
 
     def begin_read_round(self) -> ReadRequested | None:

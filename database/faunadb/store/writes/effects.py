@@ -10,7 +10,7 @@ timestamp.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import accumulate, chain, islice
 
 import msgspec
@@ -50,6 +50,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `quotas` are the (database, bytes) storage quotas that the writes count against.
     - `may_write` is False if the query is a retry and its caller has no privilege to write.
     - `audit` is the encoded `AuditRecord` of a query that changes the catalog.
+    - `database` is the number of the database in which the query ran.
     """
 
     base: tuple[int, int]
@@ -66,6 +67,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     quotas: tuple[tuple[int, int], ...] = ()
     may_write: bool = True
     audit: bytes = b""
+    database: int = 0
 
     @property
     def base_index(self) -> int:
@@ -114,15 +116,20 @@ def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:
 
 
 def conflicts(reads: ReadSet, written: Iterable[bytes]) -> bool:
-    """Return True if any of the `written` prefixes is in the read set.
+    """Return True if any of the `written` prefixes is in the read set."""
+    return conflict_test(reads)(written)
+
+
+def conflict_test(reads: ReadSet) -> Callable[[Iterable[bytes]], bool]:
+    """Return `conflicts` for one read set, which is prepared only once.
 
     This runs on the event loop and both inputs can be large, so it uses a binary search over the
     ranges.
     """
     if not reads.ranges:
-        return not reads.points.isdisjoint(written)
+        return lambda written: not reads.points.isdisjoint(written)
     starts, ends = zip(*sorted(reads.ranges), strict=True)
     reach = [b"", *accumulate(ends, max)]  # reach[n] is the highest end of the first n ranges.
-    return any(
+    return lambda written: any(
         prefix in reads.points or prefix < reach[bisect_right(starts, prefix)] for prefix in written
     )

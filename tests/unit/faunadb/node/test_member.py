@@ -327,11 +327,12 @@ def test_cursor_of_replaced_index_is_rejected(one: Host) -> None:
 
 
 def test_long_write_fails_with_contention_after_five_attempts(one: Host) -> None:
+    """Each conflicting write also creates a key, so no reservation holds it back."""
     one.data("A.create({id: 1, left: 5})")
     responses = one.submit(query(f"{LONG}\nA.byId(1)!.update({{left: A.byId(1)!.left - 1}})!.left"))
     for nth in range(5):
         deliver_result = one.workers.evaluate()
-        one.data(f"A.byId(1)!.update({{left: {50 + nth}}})!.left")
+        one.data(f"Key.create({{role: 'server'}})\nA.byId(1)!.update({{left: {50 + nth}}})!.left")
         deliver_result()
         one.cluster.pump()
 

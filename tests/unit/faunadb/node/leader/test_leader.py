@@ -29,6 +29,7 @@ from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
 from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, Leader
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX
+from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.tip import KnownRequest
 from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
 from faunadb.ports import SpaceVerdict, WriteCost
@@ -135,6 +136,7 @@ class LeaderHarness:
             clock=self.clock,
             cluster_clock=self,
             admission=self,
+            reservation_counts=ReservationCounts(),
         )
         if granted:
             self.leader.lease_granted()
@@ -143,7 +145,7 @@ class LeaderHarness:
     def last(self) -> EntryId:
         return EntryId(TERM, Index(self.log_last))
 
-    def run(self, work: Callable[[], None]) -> None:
+    def run(self, work: Callable[[], None], tenant: object = ()) -> None:
         work()
 
     defer = run
@@ -375,6 +377,7 @@ def test_conflicting_long_write_is_retried_until_contended() -> None:
         assert attempt + 1 == len(harness.tip.workers)
         harness.tip.has_expired, harness.tip.valid = attempt == 2, attempt == 2
         harness.tip.workers[-1](Evaluated(OK, WRITE))
+        harness.confirm_leadership()
 
     assert [Contended] == statuses(outcomes)
     assert [] == harness.commit()
@@ -386,7 +389,9 @@ def test_response_reports_contention_retries() -> None:
     outcomes = harness.submit()
     evaluated_response = msgspec.structs.replace(OK, stats=b'{"contention_retries":0}')
     harness.tip.workers[0](Evaluated(evaluated_response, WRITE))
+    harness.confirm_leadership()
     harness.tip.workers[1](Evaluated(evaluated_response, WRITE))
+    harness.confirm_leadership()
     harness.tip.valid = True
     harness.tip.workers[2](Evaluated(evaluated_response, WRITE))
     harness.commit()

@@ -1,0 +1,270 @@
+"""Reservations, which let a long write commit while short ones keep changing what it reads.
+
+A long write runs in a worker and is validated afterwards, so a short write always wins against it.
+After a conflict, the long write therefore reserves its read set for the next attempt. A write into
+that read set waits until the reservation ends, and is then evaluated again.
+
+Each database has at most one reservation, and its long writes take turns. The holder never waits
+for another write, and a write that waits holds nothing, so there can be no deadlock. A reservation
+that has kept writes waiting is followed by a pause of the same length, so reservations cannot block
+a key for more than half of the time.
+
+Invariants: no clock and no I/O. Times are monotonic seconds. Reservations affect only progress:
+every result from a worker is still validated (safety rule 1 in `docs/internals/safety.md`).
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+import msgspec
+
+from faunadb.errors import Contended, FaunaError, TooManyPending
+from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
+from faunadb.node.requests import Evaluated, Write, tenant_path
+from faunadb.node.tenants.shares import Shares
+from faunadb.store.keyspace import keys
+from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, ReadSet, conflict_test
+
+# An attempt may hold a reservation for `RESERVATION_S_MIN` plus `SLOWDOWN_MAX` times the duration
+# of the attempt before it. All attempts of one turn together get at most `RESERVATION_S_MAX`.
+RESERVATION_S_MIN = 2.0
+RESERVATION_S_MAX = 30.0
+SLOWDOWN_MAX = 4
+DEADLINE_MARGIN_S = 0.15  # longer than the interval between two calls of `expire`
+# The memory of the waiting writes and of their read sets, which the tenants share.
+WAITING_BYTES_MAX = 64 * 1024 * 1024
+WRITE_BYTES = 16 * 1024
+KEY_BYTES = 128
+_WAITED_TOO_LONG = (
+    "The write was not applied, because a long transaction had reserved data in this database "
+    "until the write's timeout. Retry, or raise the timeout."
+)
+_TOO_MANY_WAITING = "Too many writes are waiting for a long transaction. Retry later."
+
+
+class Attempt(msgspec.Struct, frozen=True):
+    """One evaluation of a write in a worker. `attempts_left` includes this one."""
+
+    write: Write
+    attempts_left: int
+    started_s: float
+
+
+class Conflict(msgspec.Struct, frozen=True):
+    """The result of an attempt that could not be proposed, and the time that it took."""
+
+    evaluated: Evaluated
+    duration_s: float
+
+
+@dataclass(slots=True)
+class ReservationCounts:
+    """The totals of one process, for its metrics."""
+
+    granted: int = 0
+    writes_delayed: int = 0
+    writes_refused: int = 0
+
+
+@dataclass(slots=True)
+class Decisions:
+    """The writes to evaluate again, the attempts to start in a worker, and the writes to fail."""
+
+    resumed: list[Write] = field(default_factory=list)
+    started: list[Attempt] = field(default_factory=list)
+    refused: list[tuple[Write, FaunaError]] = field(default_factory=list)
+
+
+class _Request(msgspec.Struct, frozen=True):
+    """A long write's request to reserve `reads` for `duration_s`."""
+
+    write: Write
+    attempts_left: int
+    reads: ReadSet
+    duration_s: float
+    size_bytes: int
+
+
+@dataclass(slots=True)
+class _Reservation:
+    request: _Request
+    covers_any: Callable[[Iterable[bytes]], bool]
+    granted_s: float
+    until_s: float
+    held: list[Write] = field(default_factory=list)
+    first_held_s: float | None = None
+
+
+@dataclass(slots=True)
+class _Database:
+    reservation: _Reservation | None = None
+    requests: deque[_Request] = field(default_factory=deque)
+    pause_until_s: float = 0.0
+
+
+class Reservations:
+    """The reservations of one term, and the writes that wait for them.
+
+    While `is_active` is false, no write needs to be passed to `hold`.
+    """
+
+    def __init__(self, counts: ReservationCounts) -> None:
+        self.is_active = False
+        self._counts = counts
+        self._databases: dict[int, _Database] = {}
+        self._shares = Shares(WAITING_BYTES_MAX)
+        self._decided = Decisions()
+
+    def blocks(self, write: Write, evaluated: Evaluated, ts: int) -> bool:
+        """Return whether proposing `evaluated` at `ts` would break another write's reservation."""
+        effects = evaluated.effects
+        database = self._databases.get(effects.database)
+        reservation = None if database is None else database.reservation
+        if reservation is None or reservation.request.write is write or not evaluated.writes:
+            return False
+        # Resolving a deferred key is slow. A conflict that is missed here only costs an attempt.
+        prefixes = [key.prefix_at(ts) for key, _ in effects.deferred[:PART_PAIRS_MAX]]
+        prefixes += [prefix for prefix, _ in effects.writes]
+        return reservation.covers_any(prefixes) and not _changes_catalog(effects)
+
+    def hold(self, write: Write, evaluated: Evaluated, ts: int, now_s: float) -> bool:
+        """Take over a write that was evaluated at the tip, or return False if it may be proposed.
+
+        A write waits for at most one reservation.
+        """
+        if write.has_waited or not self.blocks(write, evaluated, ts):
+            return False
+        reservation = self._databases[evaluated.effects.database].reservation
+        assert reservation is not None
+        if self._admit(write, WRITE_BYTES, now_s):
+            write.has_waited = True
+            reservation.held.append(write)
+            if reservation.first_held_s is None:
+                reservation.first_held_s = now_s
+            self._counts.writes_delayed += 1
+        return True
+
+    def request(self, attempt: Attempt, conflict: Conflict) -> None:
+        """Take over the attempt that follows `conflict`. `advance` decides when it starts."""
+        write, effects, now_s = attempt.write, conflict.evaluated.effects, attempt.started_s
+        self.is_active = True
+        if not conflict.evaluated.writes:
+            self._decided.started.append(attempt)
+            return
+        reads = effects.reads
+        size_bytes = WRITE_BYTES + KEY_BYTES * (len(reads.points) + 2 * len(reads.ranges))
+        size_bytes = min(size_bytes, WAITING_BYTES_MAX // 2)
+        duration_s = RESERVATION_S_MIN + SLOWDOWN_MAX * conflict.duration_s
+        request = _Request(write, attempt.attempts_left, reads, duration_s, size_bytes)
+        database = self._databases.setdefault(effects.database, _Database())
+        current = database.reservation
+        if current is not None and current.request.write is write:
+            # The attempt read more than it had reserved, or a change to the catalog overtook it.
+            self._shares.take(tenant_path(write), size_bytes - current.request.size_bytes)
+            current.request, current.covers_any = request, conflict_test(reads)
+            current.until_s = _end_s(request, current.granted_s, now_s)
+            self._decided.started.append(attempt)
+        elif _is_busy(database, now_s) and _changes_catalog(effects):
+            self._decided.started.append(attempt)  # It never waits for a turn.
+        elif self._admit(write, size_bytes, now_s):
+            database.requests.append(request)
+
+    def release(self, write: Write) -> None:
+        """Let the next `advance` end the reservation of `write`, unless `request` renews it."""
+        for database in self._databases.values():
+            if database.reservation is not None and database.reservation.request.write is write:
+                database.reservation.until_s = 0.0
+
+    def expire(self, now_s: float) -> None:
+        """Let the next `advance` fail the waiting writes that are about to reach their deadline."""
+        for database in self._databases.values():
+            database.requests = deque(
+                each
+                for each in database.requests
+                if self._keeps_waiting(each.write, each.size_bytes, now_s)
+            )
+            if (current := database.reservation) is not None:
+                current.held = [
+                    each for each in current.held if self._keeps_waiting(each, WRITE_BYTES, now_s)
+                ]
+
+    def advance(self, now_s: float) -> Decisions:
+        """End and grant the reservations that are due, and return all decisions made so far."""
+        for number, database in list(self._databases.items()):
+            if database.reservation is not None and now_s >= database.reservation.until_s:
+                self._end(database, database.reservation, now_s)
+            if database.reservation is None and now_s >= database.pause_until_s:
+                if database.requests:
+                    database.reservation = self._grant(database.requests.popleft(), now_s)
+                else:
+                    del self._databases[number]
+        self.is_active = bool(self._databases)
+        decided, self._decided = self._decided, Decisions()
+        return decided
+
+    def close(self) -> list[Write]:
+        """End all reservations, and return the writes that are waiting."""
+        databases, self._databases = self._databases, {}
+        decided = self.advance(0.0)
+        writes = decided.resumed + [attempt.write for attempt in decided.started]
+        writes += [write for write, _ in decided.refused]
+        for database in databases.values():
+            writes += database.reservation.held if database.reservation else []
+            writes += [request.write for request in database.requests]
+        return writes
+
+    def _grant(self, request: _Request, now_s: float) -> _Reservation:
+        self._counts.granted += 1
+        self._decided.started.append(Attempt(request.write, request.attempts_left, now_s))
+        covers_any = conflict_test(request.reads)
+        return _Reservation(request, covers_any, now_s, _end_s(request, now_s, now_s))
+
+    def _end(self, database: _Database, reservation: _Reservation, now_s: float) -> None:
+        database.reservation = None
+        if reservation.first_held_s is not None:
+            database.pause_until_s = now_s + (now_s - reservation.first_held_s)
+        self._shares.release(tenant_path(reservation.request.write), reservation.request.size_bytes)
+        for write in reservation.held:
+            self._shares.release(tenant_path(write), WRITE_BYTES)
+        self._decided.resumed += reservation.held
+
+    def _admit(self, write: Write, size_bytes: int, now_s: float) -> bool:
+        """Charge a write that has to wait to its tenant, or refuse it and return False."""
+        if not self._shares.allows(tenant_path(write), size_bytes):
+            self._refuse(write, TooManyPending(_TOO_MANY_WAITING, retry_after_s=1))
+            return False
+        self._shares.take(tenant_path(write), size_bytes)
+        return self._keeps_waiting(write, size_bytes, now_s)
+
+    def _keeps_waiting(self, write: Write, size_bytes: int, now_s: float) -> bool:
+        """Return whether a waiting write has time left, and refuse it otherwise."""
+        if now_s + DEADLINE_MARGIN_S < write.deadline_s:
+            return True
+        self._shares.release(tenant_path(write), size_bytes)
+        self._refuse(write, Contended(_WAITED_TOO_LONG))
+        return False
+
+    def _refuse(self, write: Write, error: FaunaError) -> None:
+        self._counts.writes_refused += 1
+        self._decided.refused.append((write, error))
+
+
+def _end_s(request: _Request, granted_s: float, now_s: float) -> float:
+    return min(now_s + request.duration_s, granted_s + RESERVATION_S_MAX, request.write.deadline_s)
+
+
+def _is_busy(database: _Database, now_s: float) -> bool:
+    return bool(database.reservation or database.requests) or now_s < database.pause_until_s
+
+
+def _changes_catalog(effects: Effects) -> bool:
+    """Return whether a transaction changes the schema, a role, a database or any secret."""
+    if effects.schema_changed:
+        return True
+    start = keys.collection_prefix(effects.database, 0)
+    end = keys.collection_prefix(effects.database, USER_COLLECTION_MIN)
+    receipts = keys.collection_prefix(effects.database, SystemCollection.IMPORT_RECEIPT)
+    return any(
+        start <= prefix < end and not prefix.startswith(receipts) for prefix, _ in effects.writes
+    )

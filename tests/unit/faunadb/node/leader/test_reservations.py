@@ -1,0 +1,320 @@
+"""Long writes that compete with short ones, in in-memory clusters (safety rule 1)."""
+
+import json
+import random
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
+from faunadb.node.leader import reservations
+from faunadb.node.leader.reservations import RESERVATION_S_MAX, RESERVATION_S_MIN
+from faunadb.node.requests import Caller, Outcome, Query
+from support.importing import tagged
+from support.node import Cluster, Host
+from support.node.cluster import query
+from support.node.helpers import SECONDS, statuses, value
+
+SLOW = "Set.sequence(0, 5000).count()\n"  # exceeds the budget of the event loop
+SCHEMA = """
+    Collection.create({name: "Job", indexes: {
+      byKind: {terms: [{field: ".kind"}]}, byTs: {values: [{field: ".ts"}]}
+    }})
+    Collection.create({name: "Other"})
+"""
+HOT = "Job.byId(1)!.update({n: Job.byId(1)!.n + 1}).n"
+UPDATE_ALL = SLOW + "Job.all().forEach(job => job.update({seen: job.n}))"
+CHILD = Caller(path=("child",))
+# What a long write reads, and a short write that changes it.
+CONFLICTS = {
+    "document": ("Job.byId(1)!.n", HOT),
+    "absent document": ("Job.byId(9).exists()", "Job.byId(9)?.delete() ?? Job.create({id: 9})"),
+    "insert into a collection": ("Job.all().count()", "Job.create({})"),
+    "insert into an index": ('Job.byKind("a").count()', 'Job.create({kind: "a"})'),
+    "insert into an index by time": ("Job.byTs().count()", "Job.create({})"),
+    "document found by an index": ('Job.byKind("a").map(.n).toArray()', HOT),
+}
+
+
+def prepare(leader: Host, **options: Any) -> Host:
+    leader.data(SCHEMA, **options)
+    leader.data('[1, 2, 3].forEach(id => Job.create({id: id, n: 0, kind: "a"}))', **options)
+    return leader
+
+
+@pytest.fixture
+def leader() -> Host:
+    return prepare(Cluster(1).elect())
+
+
+def send(host: Host, text: str, **options: Any) -> list[Outcome]:
+    outcomes = host.submit(query(text, **options))
+    host.cluster.pump()
+    return outcomes
+
+
+def finish_job(leader: Host, meanwhile: Callable[[], object] = lambda: None) -> None:
+    """Evaluate the oldest job, call `meanwhile`, and deliver the job's result."""
+    deliver = leader.workers.evaluate()
+    meanwhile()
+    deliver()
+    leader.cluster.pump()
+
+
+def reserve(leader: Host, text: str = UPDATE_ALL, **options: Any) -> list[Outcome]:
+    """Send a long write and let its first attempt conflict. The second one awaits a worker."""
+    outcomes = send(leader, text, **options)
+    finish_job(leader, lambda: leader.data(HOT, caller=options.get("caller", Caller())))
+    return outcomes
+
+
+@pytest.mark.parametrize(("read", "short"), CONFLICTS.values(), ids=CONFLICTS)
+def test_long_write_commits_at_its_second_attempt(leader: Host, read: str, short: str) -> None:
+    long = send(leader, f"{SLOW}Other.create({{read: {read}}})")
+    finish_job(leader, lambda: leader.data(short))
+    deliver = leader.workers.evaluate()
+    waiting = send(leader, short)
+    assert [] == waiting
+    deliver()
+    leader.cluster.pump()
+
+    assert [200, 200] == statuses([*long, *waiting])
+
+
+def test_waiting_writes_are_evaluated_again_after_the_long_write(leader: Host) -> None:
+    reserve(leader, SLOW + "Job.byId(1)!.update({n: Job.byId(1)!.n + 100})")
+    waiting = [send(leader, HOT) for _ in range(3)]
+    finish_job(leader)
+
+    assert [102, 103, 104] == [value(outcome) for (outcome,) in waiting]
+    assert 1 == leader.member.leadership.reservation_counts.granted
+    assert 3 == leader.member.leadership.reservation_counts.writes_delayed
+
+
+def test_retry_sees_the_writes_that_were_in_flight(leader: Host) -> None:
+    long = send(leader, UPDATE_ALL)
+    leader.log.stalled = True
+    finish_job(leader, lambda: send(leader, HOT))
+    assert not leader.workers.jobs
+    leader.log.stalled = False
+    leader.cluster.pump()
+    finish_job(leader)
+
+    assert [200] == statuses([*long])
+
+
+def test_reservation_follows_a_read_set_that_changes(leader: Host) -> None:
+    long = send(leader, SLOW + 'Other.create({n: Job.byKind("a").map(.n).toArray()})')
+    finish_job(leader, lambda: leader.data('Job.create({id: 4, n: 0, kind: "a"})'))
+    finish_job(leader, lambda: leader.data("Job.byId(4)!.update({n: 1})"))
+    waiting = send(leader, "Job.byId(4)!.update({n: 2})")
+    assert [] == waiting
+    finish_job(leader)
+
+    assert [200, 200] == statuses([*long, *waiting])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Job.byId(1)!.n",
+        "Other.create({n: Job.byId(1)!.n})",
+        "Job.byId(1)!.update({n: 5})\nif (false) 1",
+        "Key.create({role: 'server'})",
+        "Key.all().first()!.delete()",
+        "Token.create({document: Job.byId(1)})",
+        "Token.all().first()!.delete()",
+        "Token.all().first()!.delete()\nJob.byId(1)!.delete()",
+        "Role.create({name: 'r'})",
+        "Job.definition.update({history_days: 1})",
+        "Job.definition.delete()",
+        "Database.create({name: 'other'})",
+        "Database.byName('child')!.delete()",
+    ],
+)
+def test_only_conflicting_writes_to_documents_wait(leader: Host, text: str) -> None:
+    leader.data("Database.create({name: 'child'})\nKey.create({role: 'admin'})")
+    leader.data("Token.create({document: Job.byId(1)})")
+    reserve(leader, "[Key, Token, Role, Database].map(.all().count())\n" + UPDATE_ALL)
+
+    assert ([] if "n: 5" in text else [200]) == statuses([*send(leader, text)])
+
+
+def test_import_waits_like_any_other_write(leader: Host) -> None:
+    long = reserve(leader)
+    deliver = leader.workers.evaluate()
+    header = {"action": "documents", "collection": "Job", "key": "k", "origin": "snapshot"}
+    body = "\n".join(map(json.dumps, [header, tagged("Job", 8)])).encode()
+    imported = leader.submit(Query(body, is_import=True))
+    leader.cluster.pump()
+    while leader.workers.jobs:
+        finish_job(leader)
+    assert [] == imported
+    deliver()
+    leader.cluster.pump()
+
+    assert [200] == statuses([*long])
+
+
+def test_reservation_does_not_reach_into_a_parent_or_child_database(leader: Host) -> None:
+    leader.data("Database.create({name: 'child'})")
+    prepare(leader, caller=CHILD)
+    for holder, other in ((CHILD, Caller()), (Caller(), CHILD)):
+        long = reserve(leader, caller=holder)
+        assert [200] == statuses([*send(leader, HOT, caller=other)])
+        finish_job(leader)
+        assert [200] == statuses([*long])
+
+
+def test_databases_reserve_at_the_same_time(leader: Host) -> None:
+    leader.data("Database.create({name: 'child'})")
+    prepare(leader, caller=CHILD)
+    first = reserve(leader)
+    deliver = leader.workers.evaluate()
+    second = reserve(leader, caller=CHILD)
+    finish_job(leader)
+    deliver()
+    leader.cluster.pump()
+
+    assert [200, 200] == statuses([*first, *second])
+
+
+@pytest.mark.parametrize(
+    "text", ["if (Job.byId(1)!.n < 0) Other.create({})", "Job.byId(1)!.update({x: 1})\nabort(1)"]
+)
+def test_transaction_that_writes_nothing_holds_nothing_back(leader: Host, text: str) -> None:
+    reserve(leader, SLOW + text)
+
+    assert [200] == statuses([*send(leader, HOT)])
+
+
+def test_write_fails_unapplied_before_its_own_deadline(leader: Host) -> None:
+    long = reserve(leader)
+    waiting = send(leader, HOT, timeout_ms=1000)
+    leader.cluster.tick(SECONDS - 1)
+    assert [Contended] == statuses([*waiting])
+    finish_job(leader)
+
+    assert [200] == statuses([*long])
+    assert 1 == leader.data("Job.byId(1)!.n")
+
+
+def test_number_of_waiting_writes_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reservations, "WAITING_BYTES_MAX", 4 * reservations.WRITE_BYTES)
+    leader = prepare(Cluster(1).elect())
+    for _ in range(2):  # The first round must give back all that it took.
+        reserve(leader)
+        waiting = [send(leader, HOT) for _ in range(3)]
+        finish_job(leader)
+        assert [200, 200, TooManyPending] == statuses([outcome for (outcome,) in waiting])
+
+
+def test_reservation_ends_when_its_attempt_takes_too_long(leader: Host) -> None:
+    """The write still commits later, and does not overwrite what it had missed."""
+    long = reserve(leader)
+    deliver = leader.workers.evaluate()
+    waiting = send(leader, HOT)
+    leader.cluster.tick(int(RESERVATION_S_MIN * SECONDS) + 20)
+    assert [200] == statuses([*waiting])
+    deliver()
+    leader.cluster.tick(int(RESERVATION_S_MIN * SECONDS) + 20)
+    finish_job(leader)
+
+    assert [200] == statuses([*long])
+    assert [2, 2] == leader.data("[Job.byId(1)!.n, Job.byId(1)!.seen]")
+
+
+def test_slow_first_attempt_does_not_extend_a_reservation_beyond_its_limit(leader: Host) -> None:
+    send(leader, UPDATE_ALL)
+    leader.cluster.now_s += RESERVATION_S_MAX
+    finish_job(leader, lambda: leader.data(HOT))
+    waiting = send(leader, HOT)
+    leader.cluster.now_s += RESERVATION_S_MAX - 1
+    leader.cluster.tick(10)
+    assert [] == waiting
+    leader.cluster.tick(SECONDS + 10)
+
+    assert [200] == statuses([*waiting])
+
+
+def test_reservation_ends_at_the_deadline_of_its_holder(leader: Host) -> None:
+    reserve(leader, timeout_ms=500)
+    waiting = send(leader, HOT)
+    leader.cluster.tick(SECONDS * 6 // 10 + 1)
+
+    assert [200] == statuses([*waiting])
+
+
+def test_reservation_ends_when_its_holder_fails(leader: Host) -> None:
+    long = reserve(leader, f"if (Job.byId(1)!.n > 0) {{\n{SLOW}abort(1)\n}}\n{UPDATE_ALL}")
+    waiting = send(leader, HOT)
+    finish_job(leader)
+
+    assert [400, 200] == statuses([*long, *waiting])
+
+
+def test_reservation_ends_when_its_holder_is_cancelled(leader: Host) -> None:
+    long: list[Outcome] = []
+    cancel = leader.member.submit(query(UPDATE_ALL), long.append)
+    leader.cluster.pump()
+    finish_job(leader, lambda: leader.data(HOT))
+    waiting = send(leader, HOT)
+    assert cancel is not None
+    cancel()
+    leader.cluster.tick(10)
+
+    assert [DeadlineExceeded, 200] == statuses([*long, *waiting])
+
+
+def test_waiting_writes_move_to_the_next_leader() -> None:
+    cluster = Cluster(3)
+    old = prepare(cluster.elect())
+    reserve(old)
+    waiting = [send(host, HOT) for host in cluster.hosts]
+    assert [[], [], []] == waiting
+    old.member.transfer_leadership()
+    new = cluster.elect(after=old)
+
+    assert [2, 3, 4] == sorted(value(outcome) for (outcome,) in waiting)  # type: ignore[type-var]
+    assert 4 == new.data("Job.byId(1)!.n")
+
+
+def test_back_to_back_reservations_leave_half_of_the_time_to_other_writes(leader: Host) -> None:
+    """Each attempt takes 0.5 s, and a new long write is sent for each one that ends."""
+    long = [send(leader, UPDATE_ALL) for _ in range(4)]
+    running: list[tuple[int, Callable[[], None]]] = []
+    undelayed = 0
+    for step in range(60):
+        while leader.workers.jobs:
+            running.append((step + 5, leader.workers.evaluate()))
+        undelayed += bool(send(leader, HOT))
+        leader.cluster.tick(SECONDS // 10)
+        while running and running[0][0] <= step:
+            running.pop(0)[1]()
+        long = [send(leader, UPDATE_ALL) if each else each for each in long]
+
+    assert leader.member.leadership.reservation_counts.granted >= 4
+    assert undelayed >= 30
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_overlapping_long_writes_all_commit_and_lose_no_update(seed: int) -> None:
+    """There are more of them than each has attempts, and they finish in a random order."""
+    rng, cluster = random.Random(seed), Cluster(3)
+    leader = prepare(cluster.elect())
+    text = SLOW + "Job.all().forEach(job => job.update({n: job.n + 1}))"
+    long = [send(rng.choice(cluster.hosts), text) for _ in range(7)]
+    short: list[list[Outcome]] = []
+    running: list[Callable[[], None]] = []
+    while not all(long) and cluster.now_s < 30:
+        while leader.workers.jobs:
+            running.append(leader.workers.evaluate())
+        short.append(send(rng.choice(cluster.hosts), HOT))
+        cluster.tick(3)
+        if running:
+            running.pop(rng.randrange(len(running)))()
+        cluster.pump()
+
+    assert {200} == set(statuses([outcome for (outcome,) in long + short]))
+    assert 7 + len(short) == leader.data("Job.byId(1)!.n")
