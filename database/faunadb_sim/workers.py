@@ -43,9 +43,19 @@ class SimWorkers(Workers):
         self._worker_number, self._later, self._act = worker_number, later, act
         self._ids: dict[int, IdSource] = {}
 
-    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+    def submit(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: JobDone,
+        *,
+        is_pinned: bool = False,
+    ) -> None:
         def evaluate() -> None:
-            outcome = self._evaluate(Job(query, ts, term, "", self._worker_number(), share=1))
+            job = Job(query, ts, term, "", self._worker_number(), share=1, is_pinned=is_pinned)
+            outcome = self._evaluate(job)
             delay_us = self._scheduler.uniform_us(0, 20 * US_PER_MS)
             self._later(delay_us, "worker done", partial(finish, outcome))
 

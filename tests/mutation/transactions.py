@@ -154,4 +154,18 @@ MUTATIONS = (
         new="start()",
         test=f"{NODE}/leader/test_reservations.py::test_retry_sees_the_writes_that_were_in_flight",
     ),
+    Mutation(
+        name="writes of an attempt at a fixed timestamp are proposed",
+        file="node/workers/jobs.py",
+        old="leader_term=0, ",
+        new="",
+        test=f"{NODE}/leader/test_reservations.py::test_attempt_at_a_fixed_timestamp_cannot_write",
+    ),
+    Mutation(
+        name="dead range from a fixed timestamp hides later writes",
+        file="node/workers/jobs.py",
+        old=", dead_ranges=()",
+        new="",
+        test=f"{NODE}/leader/test_reservations.py::test_attempt_at_a_fixed_timestamp_does_not_hide_later_documents",
+    ),
 )

@@ -107,8 +107,18 @@ class ManualWorkers(Workers):
         self.jobs: deque[tuple[Job, JobDone]] = deque()
         self._ids = IdSource(1000)
 
-    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
-        self.jobs.append((Job(query, ts, term, state="", worker=0, share=0), done))
+    def submit(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: JobDone,
+        *,
+        is_pinned: bool = False,
+    ) -> None:
+        job = Job(query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned)
+        self.jobs.append((job, done))
 
     def cancel(self, query: Query) -> None:
         for job, done in [each for each in self.jobs if each[0].query is query]:

@@ -383,7 +383,8 @@ class Leader:
     def _retry_in_worker(self, attempt: Attempt) -> None:
         """Start an attempt once every earlier write is applied, because workers cannot see the tip.
 
-        Otherwise it would conflict with the writes that were in flight when its reservation began.
+        Otherwise it would conflict with the writes that were in flight when its reservation began,
+        and a pinned attempt would miss writes that precede its timestamp (safety rule 8).
         """
         write, done = attempt.write, partial(self._on_worker_result, attempt)
         if self._is_staging:
@@ -392,7 +393,14 @@ class Leader:
             write.done(NotLeader())
         else:
             ts = self._counter.issue(self._cluster_clock.now_us())
-            start = partial(self._tip.evaluate_in_worker, write.query, ts, write.deadline_s, done)
+            start = partial(
+                self._tip.evaluate_in_worker,
+                write.query,
+                ts,
+                write.deadline_s,
+                done,
+                is_pinned=attempt.is_pinned,
+            )
             self.read_index.join(lambda is_applied: start() if is_applied else done(NotLeader()))
 
     def _on_worker_result(
@@ -418,15 +426,19 @@ class Leader:
         write, attempts_left = attempt.write, attempt.attempts_left
         query, now_us = write.query, self._cluster_clock.now_us()
         ts = self._counter.issue(now_us)
+        retries = query.attempts_max - attempts_left
         conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s)
         if _is_request_id_expired(query, ts):
             write.done(DeadlineExceeded(_WRITE_TOO_SLOW))
         elif self._handle_retry(write, now_us):
             return  # another attempt with this request ID finished first
+        elif attempt.is_pinned and not outcome.writes:
+            self._finish_write(
+                write, _with_retry_count(outcome, retries), outcome.effects.snapshot_ts
+            )
         elif self._reservations.blocks(write, outcome, ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
-            retries = query.attempts_max - attempts_left
             self._finish_write(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)

@@ -44,11 +44,15 @@ _TOO_MANY_WAITING = "Too many writes are waiting for a long transaction. Retry l
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """One evaluation of a write in a worker. `attempts_left` includes this one."""
+    """One evaluation of a write in a worker. `attempts_left` includes this one.
+
+    A pinned attempt reads at a fixed timestamp. It cannot conflict unless it turns out to write.
+    """
 
     write: Write
     attempts_left: int
     started_s: float
+    is_pinned: bool = False
 
 
 class Conflict(msgspec.Struct, frozen=True):
@@ -150,7 +154,9 @@ class Reservations:
         write, effects, now_s = attempt.write, conflict.evaluated.effects, attempt.started_s
         self.is_active = True
         if not conflict.evaluated.writes:
-            self._decided.started.append(attempt)
+            # A resent query needs a log entry even if it writes nothing (safety rule 5).
+            is_pinned = write.query.attempt == 1
+            self._decided.started.append(msgspec.structs.replace(attempt, is_pinned=is_pinned))
             return
         reads = effects.reads
         size_bytes = WRITE_BYTES + KEY_BYTES * (len(reads.points) + 2 * len(reads.ranges))

@@ -152,9 +152,15 @@ class LeaderTip:
         return None
 
     def evaluate_in_worker(
-        self, query: Query, ts: int, deadline_s: float, done: EvaluationDone
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: EvaluationDone,
+        *,
+        is_pinned: bool = False,
     ) -> None:
-        """Evaluate a long query in a worker process, against the applied state."""
+        """Evaluate a long query in a worker process, against the applied state (see `Job`)."""
 
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if isinstance(outcome, Evaluated):
@@ -163,7 +169,9 @@ class LeaderTip:
 
         # Workers see only what is in the store.
         self._state.when_stored(
-            partial(self._workers.write, query, ts, self._term, deadline_s, on_result)
+            lambda: self._workers.write(
+                query, ts, self._term, deadline_s, on_result, is_pinned=is_pinned
+            )
         )
 
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:

@@ -8,6 +8,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
 
+import msgspec
+
 from faunadb.errors import FaunaError, InvalidRequest
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
@@ -39,8 +41,13 @@ class Workers(ABC):
         term: int,
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
+        *,
+        is_pinned: bool = False,
     ) -> None:
-        """Evaluate a write against the applied state. The effects record which state was used."""
+        """Evaluate a write against the applied state. The effects record which state was used.
+
+        See `Job` for `is_pinned`.
+        """
 
         def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):
@@ -50,7 +57,7 @@ class Workers(ABC):
                 assert outcome.effects is not None
                 done(Evaluated(outcome.response, outcome.effects))
 
-        self.submit(query, ts, term, deadline_s, on_result)
+        self.submit(query, ts, term, deadline_s, on_result, is_pinned=is_pinned)
 
     def read(
         self,
@@ -71,7 +78,16 @@ class Workers(ABC):
         self.submit(query, ts, 0, deadline_s, on_result)
 
     @abstractmethod
-    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+    def submit(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: JobDone,
+        *,
+        is_pinned: bool = False,
+    ) -> None:
         """Queue a job: a read if `term` is 0, and otherwise a write for that term."""
 
     @abstractmethod
@@ -111,16 +127,19 @@ def _evaluate_write(
 ) -> JobResult:
     """Evaluate a write against a stored state that may be behind the tip.
 
-    The job's timestamp was issued when it was queued. It is advanced if necessary, so that the
-    write sees everything applied since then.
+    The job's timestamp was issued when it was queued. Unless it is pinned, it is advanced if
+    necessary, so that the write sees everything applied since then.
     """
     record = read_metadata(reader)
-    ts = record.write_snapshot_ts(job.ts)
+    ts = job.ts if job.is_pinned else record.write_snapshot_ts(job.ts)
     schema_of = partial(schemas.at, reader, ts=ts)
     root = engine.view(reader, schema_of, ts, params.generate_id, record.last_ts)
-    return JobResult(
-        *engine.execute_with_effects(job.query, root, params.budget, record.applied, job.term)
+    response, effects = engine.execute_with_effects(
+        job.query, root, params.budget, record.applied, job.term
     )
+    if job.is_pinned:  # It has not seen its whole base, so it must fail validation.
+        effects = msgspec.structs.replace(effects, leader_term=0, dead_ranges=())
+    return JobResult(response, effects)
 
 
 def _evaluate_read(

@@ -72,6 +72,7 @@ class _Task(Scheduled, eq=False):
     term: int
     deadline_s: float
     done: JobDone
+    is_pinned: bool
     timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
     timeout: asyncio.Timeout | None = None  # ends the job while a worker runs it
     grace_s: float = 0.0  # the least time for which that worker runs it
@@ -110,12 +111,23 @@ class WorkerPool(Workers):
         self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
         self._starter = ThreadPoolExecutor(1, "worker-starter")
 
-    def submit(self, query: Query, ts: int, term: int, deadline_s: float, done: JobDone) -> None:
+    def submit(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: JobDone,
+        *,
+        is_pinned: bool = False,
+    ) -> None:
         if not self._scheduler.has_room(query.tenant.path):
             done(TooManyPending(_QUEUE_FULL_MESSAGE, retry_after_s=1))
             return
         now_s = self._clock.monotonic_s()
-        task = _Task(query, ts, term, deadline_s, done, tenant=query.tenant.path, since_s=now_s)
+        task = _Task(
+            query, ts, term, deadline_s, done, is_pinned, tenant=query.tenant.path, since_s=now_s
+        )
         remaining_s = deadline_s - now_s
         task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
         if remaining_s > 0:
@@ -263,7 +275,7 @@ class WorkerPool(Workers):
         """Run a task until its deadline, but for at least `grace_s`, and return its outcome."""
         remaining_s = task.deadline_s - self._clock.monotonic_s()
         query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
-        job = Job(query, task.ts, task.term, *self._job_context(), share)
+        job = Job(query, task.ts, task.term, *self._job_context(), share, task.is_pinned)
         worker.is_exhausted = True  # not reusable unless it responds
         task.timeout, task.grace_s = asyncio.timeout(max(remaining_s, grace_s)), grace_s
         try:

@@ -28,7 +28,8 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
 
     `state` is the LMDB directory, which changes when a snapshot is installed. `worker` is the
     member's leased worker number for document IDs, and `share` selects the part of its ID space
-    that this process uses (see `store.keyspace.ids`).
+    that this process uses (see `store.keyspace.ids`). `is_pinned` makes a write read at exactly
+    `ts`, like a read, instead of at the newest state. Its effects can then never be proposed.
     """
 
     query: Query
@@ -37,6 +38,7 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     state: str
     worker: int
     share: int
+    is_pinned: bool = False
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):

@@ -73,6 +73,8 @@ class FakeTip:
         ts: int,
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
+        *,
+        is_pinned: bool = False,
     ) -> None:
         self.workers.append(done)
 

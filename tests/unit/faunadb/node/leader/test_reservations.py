@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
+from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import reservations
 from faunadb.node.leader.reservations import RESERVATION_S_MAX, RESERVATION_S_MIN
 from faunadb.node.requests import Caller, Outcome, Query
@@ -187,6 +188,47 @@ def test_transaction_that_writes_nothing_holds_nothing_back(leader: Host, text: 
     reserve(leader, SLOW + text)
 
     assert [200] == statuses([*send(leader, HOT)])
+
+
+def test_transaction_that_writes_nothing_reads_the_snapshot_of_its_timestamp(leader: Host) -> None:
+    """It sees the write that was in flight, and does not conflict with later ones."""
+    long = send(leader, SLOW + "if (false) Other.create({})\nJob.byId(1)!.n")
+    in_flight: list[list[Outcome]] = []
+    leader.log.stalled = True
+    finish_job(leader, lambda: in_flight.append(send(leader, HOT)))
+    leader.log.stalled = False
+    leader.cluster.pump()
+    later = send(leader, HOT)
+    leader.cluster.tick(5)
+    finish_job(leader, lambda: leader.data(HOT))
+    outcomes = [*in_flight[0], *long, *later]
+
+    assert [1, 1, 2] == [value(outcome) for outcome in outcomes]
+    times = [each.txn_ts for each in outcomes if isinstance(each, QueryResponse)]
+    assert sorted(set(times)) == times
+
+
+def test_attempt_at_a_fixed_timestamp_cannot_write(leader: Host) -> None:
+    """The write that it missed is in its base, where validation would not find it."""
+    long = reserve(leader, f"{SLOW}if (Job.byId(1)!.n > 0) {HOT}")
+    assert 2 == leader.data(HOT)
+    leader.cluster.tick(5)
+    while leader.workers.jobs:
+        finish_job(leader)
+
+    assert [3] == [value(outcome) for outcome in long]
+
+
+def test_attempt_at_a_fixed_timestamp_does_not_hide_later_documents(leader: Host) -> None:
+    """The range that it finds dead has a new document by then."""
+    leader.data("Set.sequence(0, 34).forEach(n => Other.create({id: 2 * n}))")
+    leader.data("Other.all().forEach(.delete())")
+    reserve(leader, SLOW + "if (Job.byId(1)!.n + Other.all().count() < 0) Other.create({})")
+    leader.data("Other.create({id: 41})")
+    leader.cluster.tick(5)
+    finish_job(leader)
+
+    assert 1 == leader.data("Job.create({n: Other.all().count()}).n")
 
 
 def test_write_fails_unapplied_before_its_own_deadline(leader: Host) -> None:
