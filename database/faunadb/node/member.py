@@ -119,7 +119,7 @@ class Member:
             admission=self.disk_admission,
         )
         self._messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(self.leadership, workers, self._messenger)
+        self._forwarded = ForwardedWrites(self.leadership, self._messenger)
         self.router = Router(
             leadership=self.leadership,
             reads=self.reads,

@@ -13,15 +13,14 @@ from faunadb.node.requests import NotLeader, Outcome, Query, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded
 from faunadb.node.routing.messenger import Messenger
-from faunadb.node.workers.jobs import Workers
 from faunadb.raft.entries import MemberId
 
 
 class ForwardedWrites:
     """The forwarded writes in progress."""
 
-    def __init__(self, leadership: Leadership, workers: Workers, messenger: Messenger) -> None:
-        self._leadership, self._workers, self._messenger = leadership, workers, messenger
+    def __init__(self, leadership: Leadership, messenger: Messenger) -> None:
+        self._leadership, self._messenger = leadership, messenger
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
         self._responses = defaultdict[MemberId, list[Forwarded]](list)
 
@@ -35,9 +34,9 @@ class ForwardedWrites:
         self._leadership.write(writes)
 
     def cancel(self, sender: MemberId, call: int) -> None:
-        """Stop a write whose client has disconnected, if it needs or has a worker."""
+        """Stop a write whose client has disconnected, unless it has been proposed."""
         if (query := self._queries.get((sender, call))) is not None:
-            self._workers.cancel(query)
+            self._leadership.cancel(query)
 
     def disconnected(self, member: MemberId) -> None:
         """Stop the writes of `member` and drop their responses. It forwards them again."""

@@ -159,7 +159,7 @@ class Leader:
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
         self.proposals = Proposals(core, run_queue, admission)
-        self._reservations = Reservations(reservation_counts)
+        self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.background_index = Index(0)  # the entry of the latest background step
         self._is_staging = False
@@ -233,12 +233,12 @@ class Leader:
 
     def advance_reservations(self, *, expire: bool = False) -> None:
         """Carry out the reservations' decisions. `expire` also checks the deadlines of writes."""
-        if not self._reservations.is_active:
+        if not self.reservations.is_active:
             return
         now_s, defer = self._clock.monotonic_s(), self._run_queue.defer
         if expire:
-            self._reservations.expire(now_s)
-        decided = self._reservations.advance(now_s)
+            self.reservations.expire(now_s)
+        decided = self.reservations.advance(now_s)
         for write in decided.resumed:
             defer(partial(self.write, [write]), tenant_path(write))
         for attempt in decided.started:
@@ -299,7 +299,7 @@ class Leader:
     def resign(self) -> None:
         """Fail all waiting requests after leadership is lost. The router may then resend them."""
         self._tip.close()
-        for write in self._reservations.close():
+        for write in self.reservations.close():
             write.done(NotLeader())
         self.read_index.resign()
         self.proposals.resign()
@@ -355,7 +355,7 @@ class Leader:
         An attempt after a conflict also starts here. The worker may have loaded the pages or found
         the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
         """
-        query, reservations = write.query, self._reservations
+        query, reservations = write.query, self.reservations
         try:
             if not self._accepts_client_timestamp(query.last_txn_ts):
                 write.done(NotLeader())
@@ -410,7 +410,7 @@ class Leader:
             self._held.append(partial(self._on_worker_result, attempt, outcome))
             return
         done = attempt.write.done
-        self._reservations.release(attempt.write)
+        self.reservations.release(attempt.write)
         if self._resigned:
             done(NotLeader())
         elif not isinstance(outcome, Evaluated):
@@ -436,7 +436,7 @@ class Leader:
             self._finish_write(
                 write, _with_retry_count(outcome, retries), outcome.effects.snapshot_ts
             )
-        elif self._reservations.blocks(write, outcome, ts):
+        elif self.reservations.blocks(write, outcome, ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
             self._finish_write(write, _with_retry_count(outcome, retries), ts)

@@ -14,7 +14,7 @@ from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import NotLeader, Write, tenant_path
+from faunadb.node.requests import NotLeader, Query, Write, tenant_path
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.node.routing.router import PointDone
@@ -70,6 +70,12 @@ class Leadership:
                 write.done(NotLeader())
         else:
             self.leader.write(self._state.run_queue.in_slice(writes, tenant_path, self.write))
+
+    def cancel(self, query: Query) -> None:
+        """Stop the write of this very `query` object if it waits for a reservation or a worker."""
+        self._workers.cancel(query)
+        if self.leader is not None:
+            self.leader.reservations.cancel(query)
 
     def read_point(self, request: ReadPointRequest, done: PointDone) -> None:
         """Issue read timestamps. If the point's `ts` is 0, the caller must retry or fail."""

@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from faunadb.errors import Contended, FaunaError, TooManyPending
+from faunadb.errors import Contended, DeadlineExceeded, FaunaError, TooManyPending
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
-from faunadb.node.requests import Evaluated, Write, tenant_path
+from faunadb.node.requests import CANCELLED, Evaluated, Query, Write, tenant_path
 from faunadb.node.tenants.shares import Shares
 from faunadb.store.keyspace import keys
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Effects, ReadSet, conflict_test
@@ -119,6 +119,7 @@ class Reservations:
         self._databases: dict[int, _Database] = {}
         self._shares = Shares(WAITING_BYTES_MAX)
         self._decided = Decisions()
+        self._cancelled: dict[int, Query] = {}  # by `id`, until the next `expire`
 
     def blocks(self, write: Write, evaluated: Evaluated, ts: int) -> bool:
         """Return whether proposing `evaluated` at `ts` would break another write's reservation."""
@@ -182,8 +183,13 @@ class Reservations:
             if database.reservation is not None and database.reservation.request.write is write:
                 database.reservation.until_s = 0.0
 
+    def cancel(self, query: Query) -> None:
+        """Let the next `expire` drop this very `query` object, whether it waits or reserves."""
+        if self.is_active:
+            self._cancelled[id(query)] = query
+
     def expire(self, now_s: float) -> None:
-        """Let the next `advance` fail the waiting writes that are about to reach their deadline."""
+        """Let the next `advance` fail the waiting writes that are cancelled or out of time."""
         for database in self._databases.values():
             database.requests = deque(
                 each
@@ -194,6 +200,9 @@ class Reservations:
                 current.held = [
                     each for each in current.held if self._keeps_waiting(each, WRITE_BYTES, now_s)
                 ]
+                if id(current.request.write.query) in self._cancelled:
+                    current.until_s = 0.0
+        self._cancelled.clear()
 
     def advance(self, now_s: float) -> Decisions:
         """End and grant the reservations that are due, and return all decisions made so far."""
@@ -205,7 +214,9 @@ class Reservations:
                     database.reservation = self._grant(database.requests.popleft(), now_s)
                 else:
                     del self._databases[number]
-        self.is_active = bool(self._databases)
+        if not self._databases:
+            self.is_active = False
+            self._cancelled.clear()
         decided, self._decided = self._decided, Decisions()
         return decided
 
@@ -244,11 +255,14 @@ class Reservations:
         return self._keeps_waiting(write, size_bytes, now_s)
 
     def _keeps_waiting(self, write: Write, size_bytes: int, now_s: float) -> bool:
-        """Return whether a waiting write has time left, and refuse it otherwise."""
-        if now_s + DEADLINE_MARGIN_S < write.deadline_s:
+        """Return whether a write may go on waiting, and refuse it otherwise."""
+        if id(write.query) in self._cancelled:
+            self._decided.refused.append((write, DeadlineExceeded(CANCELLED)))
+        elif now_s + DEADLINE_MARGIN_S >= write.deadline_s:
+            self._refuse(write, Contended(_WAITED_TOO_LONG))
+        else:
             return True
         self._shares.release(tenant_path(write), size_bytes)
-        self._refuse(write, Contended(_WAITED_TOO_LONG))
         return False
 
     def _refuse(self, write: Write, error: FaunaError) -> None:

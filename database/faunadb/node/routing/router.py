@@ -83,6 +83,8 @@ class LeaderRole(Protocol):
 
     def write(self, writes: Sequence[Write]) -> None: ...
 
+    def cancel(self, query: Query) -> None: ...
+
     def read_point(self, request: ReadPointRequest, done: PointDone) -> None: ...
 
     def now_us(self) -> int: ...
@@ -369,8 +371,10 @@ class Router:
                 )
             elif pending.is_cancelled:
                 # This is repeated, because the query may not have reached a worker's queue yet.
-                if pending.sent_to in (NO_MEMBER, self._leadership.own_id):
+                if pending.sent_to == NO_MEMBER:
                     self._local_reads.cancel(pending.query)
+                elif pending.sent_to == self._leadership.own_id:
+                    self._leadership.cancel(pending.query)
                 else:
                     self._messenger.send(pending.sent_to, CancelForward(call))
         if self._unsent and self._leadership.leader_id:

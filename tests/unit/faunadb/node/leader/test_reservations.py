@@ -309,6 +309,23 @@ def test_reservation_ends_when_its_holder_is_cancelled(leader: Host) -> None:
     assert [DeadlineExceeded, 200] == statuses([*long, *waiting])
 
 
+def test_cancelled_write_stops_waiting_and_is_not_applied() -> None:
+    cluster = Cluster(3)
+    leader = prepare(cluster.elect())
+    reserve(leader)
+    outcomes: list[Outcome] = []
+    cancels = [host.member.submit(query(HOT), outcomes.append) for host in cluster.hosts]
+    cluster.pump()
+    for cancel in cancels:
+        assert cancel is not None
+        cancel()
+    cluster.tick(20)
+    finish_job(leader)
+
+    assert [DeadlineExceeded] * 3 == statuses([*outcomes])
+    assert 1 == leader.data("Job.byId(1)!.n")
+
+
 def test_waiting_writes_move_to_the_next_leader() -> None:
     cluster = Cluster(3)
     old = prepare(cluster.elect())
