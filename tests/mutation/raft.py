@@ -314,4 +314,19 @@ MUTATIONS = (
         new="return behind > READY_ENTRIES_MAX",
         test=f"{TESTS}/test_bootstrap.py::test_entries_missing_from_memory_are_applied_from_disk",
     ),
+    Mutation(
+        name="heartbeat commits replaced entries of a rolled-back log",
+        file="raft/follower.py",
+        old=" and s.log.last.term == m.term:",
+        new=":",
+        test="tests/unit/faunadb/raft/test_rollback.py::test_rolled_back_member_does_not_commit_entries_that_had_been_replaced",
+    ),
+    Mutation(
+        name="heartbeat for a previous directory counts as a rollback",
+        file="raft/follower.py",
+        old="elif s.joined_before_start:",
+        new="else:",
+        test="tests/unit/faunadb/raft/test_rollback.py::test_heartbeat_for_a_replaced_directory_is_no_evidence",
+        fails_with="Corrupt",
+    ),
 )

@@ -97,7 +97,7 @@ HANDLERS: dict[Role, dict[type[Message], Handler]] = {
     Role.CANDIDATE: _FOLLOWER_HANDLERS | {VoteResponse: election.on_vote_response},
     Role.LEADER: _COMMON_HANDLERS
     | {
-        # These two handlers assert that the term has no second leader.
+        # These two handlers stop the member, because the term has a second leader.
         AppendEntries: follower.on_append_entries,
         Heartbeat: follower.on_heartbeat,
         AppendResponse: leader.on_append_response,

@@ -194,7 +194,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     - `configuration` is the configuration at that entry.
     - `digest` is the SHA-256 of the snapshot's manifest and identifies a transfer.
     - `configuration_id` is the entry that introduced `configuration`. Membership changes use it for
-      compare-and-set, so the state machine stores both together. The core asserts that it is set.
+      compare-and-set, so the state machine stores both together. The core requires it.
     """
 
     id: EntryId

@@ -9,8 +9,9 @@ Truncating to match every message can lose applied entries, as it did in PySyncO
 """
 
 from faunadb.raft import election
-from faunadb.raft.entries import Entry, Index, MemberId, SnapshotMeta, split_entries
+from faunadb.raft.entries import Entry, EntryId, Index, MemberId, SnapshotMeta, split_entries
 from faunadb.raft.events import Role
+from faunadb.raft.evidence import conflicting_log, rolled_back
 from faunadb.raft.messages import (
     AppendEntries,
     AppendResponse,
@@ -66,10 +67,15 @@ def peer_lost(s: State, member: MemberId, random: float) -> None:
         s.timeout = 1 + int(random * s.config.peer_lost_ticks)
 
 
+def _check_sole_leader(s: State, leader: MemberId) -> None:
+    if s.role is Role.LEADER:
+        raise conflicting_log(f"members {leader} and {s.me} both lead term {s.term}")
+
+
 def _follow(s: State, leader: MemberId) -> None:
     """Record contact with the leader of the current term and reset the election timer."""
     if s.leader != leader or s.role not in PASSIVE_ROLES:
-        assert s.role is not Role.LEADER, f"{leader} and {s.me} both lead term {s.term}"
+        _check_sole_leader(s, leader)
         s.become_follower(s.term, leader)
     s.contact_at = s.timer_reset_at = s.now
 
@@ -80,14 +86,29 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
     A heartbeat from a leader whose disk is stalled does not reset the election timer, so that such
     a leader gets replaced (the failure reported in etcd issue 13527).
     """
-    assert s.role is not Role.LEADER, f"{m.sender} and {s.me} both lead term {s.term}"
+    _check_sole_leader(s, m.sender)
     if m.stall_ticks < s.config.election_ticks:
         _follow(s, m.sender)
     # An empty data directory ignores the commit index, which was meant for the one it replaced.
     if m.commit > s.log.commit and s.joined and s.installing is None:
-        s.commit_to(m.commit)
+        _commit_acknowledged(s, m)
     if m.round:
         s.send(m.sender, HeartbeatResponse(s.me, s.term, m.round, s.stall_ticks))
+
+
+def _commit_acknowledged(s: State, m: Heartbeat) -> None:
+    """Commit up to `m.commit`, which this member has synced and acknowledged in this term.
+
+    The log has those entries however late the heartbeat is, unless it was rolled back. It may then
+    hold replaced entries instead, so it is trusted only if it ends with an entry from this leader.
+    Otherwise the next append checks it, and carries the commit index too.
+    """
+    if m.commit <= s.log.last.index and s.log.last.term == m.term:
+        s.commit_to(m.commit)
+    elif s.joined_before_start:  # Otherwise the heartbeat may be for the previous directory.
+        if m.commit > s.log.last.index:
+            raise rolled_back(m.sender, m.commit)
+        s.acknowledged = EntryId(m.term, m.commit)
 
 
 # ---------------------------------------------------------------- the log
@@ -103,6 +124,8 @@ def on_append_entries(s: State, m: AppendEntries) -> None:
         _skip_committed(s, m, entries)
     elif s.log.has(m.prev):
         _accept(s, m, entries)
+    elif s.acknowledged.term == m.term and m.prev.index <= s.acknowledged.index:
+        raise rolled_back(m.sender, m.prev.index)
     else:
         hint = s.log.find_conflict_by_term(m.prev)
         s.send(m.sender, AppendResponse(s.me, s.term, m.prev.index, rejected=True, hint=hint))
@@ -110,6 +133,9 @@ def on_append_entries(s: State, m: AppendEntries) -> None:
 
 def _skip_committed(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> None:
     """Accept only the entries after the commit index, up to which the logs are known to match."""
+    commit = s.log.commit
+    if any(entry.index == commit and not s.log.has(entry.id) for entry in entries):
+        raise conflicting_log(f"member {m.sender} leads without the committed entry {commit}")
     _accept(s, m, tuple(entry for entry in entries if entry.index > s.log.commit))
 
 
@@ -144,8 +170,7 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
     transfer can take long, so the message does not count as contact with the leader.
     """
     snapshot_id = m.meta.id
-    assert m.meta.configuration_id.index > 0, "the snapshot has no configuration_id"
-    if s.installing is not None:
+    if s.installing is not None or not m.meta.configuration_id.index:
         return
     if s.log.has(snapshot_id):
         s.commit_to(snapshot_id.index)

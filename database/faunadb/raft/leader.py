@@ -26,6 +26,7 @@ from faunadb.raft.entries import (
     join_entries,
 )
 from faunadb.raft.events import ChangeOp, ChangeRequested, LogRead, ReadLog, Role, SendSnapshot
+from faunadb.raft.evidence import conflicting_log
 from faunadb.raft.membership import add_learner, leave_joint, promote, remove, swap
 from faunadb.raft.messages import (
     AppendEntries,
@@ -259,7 +260,8 @@ def on_append_response(s: State, m: AppendResponse) -> None:
         if peer.on_rejected(m.index, s.log.find_conflict_by_term(m.hint).index):
             send_entries(s, peer)
         return
-    assert m.index <= s.log.last.index, "a follower acknowledged entries beyond the leader's log"
+    if m.index > s.log.last.index:
+        raise conflicting_log(f"member {m.sender} has entry {m.index}, which this leader lacks")
     advanced = peer.on_accepted(m.index)
     peer.update_catch_up(s.log.last.index, s.now)
     if advanced:

@@ -21,6 +21,7 @@ from faunadb.raft.entries import (
     ENTRY_BYTES_MAX,
     ENTRY_HEADER,
     KINDS,
+    Configuration,
     EntryId,
     EntryKind,
     Index,
@@ -217,7 +218,14 @@ def decode_message(data: bytes | memoryview) -> Message:
         raise Malformed(f"cannot decode Raft message: {error}") from error
     if isinstance(message, AppendEntries):
         _check_block(message)
+    elif isinstance(message, InstallSnapshot):
+        _check_voters(message.meta.configuration)
     return message
+
+
+def _check_voters(configuration: Configuration) -> None:
+    if not configuration.voters:
+        raise Malformed("a configuration has no voters")
 
 
 def _check_block(message: AppendEntries) -> None:
@@ -237,5 +245,5 @@ def _check_block(message: AppendEntries) -> None:
         if entry_index != index + 1 or not term <= entry_term <= message.term:
             raise Malformed(f"entry {entry_term}/{entry_index} cannot follow {term}/{index}")
         if kind == EntryKind.CONFIGURATION:
-            decode_configuration(block[offset - length : offset])
+            _check_voters(decode_configuration(block[offset - length : offset]))
         term, index = entry_term, entry_index

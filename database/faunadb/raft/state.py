@@ -112,6 +112,9 @@ class State:
     - `role` is this member's role, and `leader` is the known leader or `NO_MEMBER`.
     - `applied` is the last index that the state machine has reported as applied.
     - `joined` is True once the directory holds a durable entry or snapshot (safety rule 23).
+    - `joined_before_start` is True if it already did when this process started.
+    - `acknowledged` is a term, and an index that its leader has reported as acknowledged by this
+      member. It is set only while the log cannot confirm that.
     - `now` counts the ticks since startup.
     - `contact_at` is when a leader was last in contact, or when this member stopped leading.
     - `timer_reset_at` is when the election timer was last reset.
@@ -143,7 +146,7 @@ class State:
         "_tokens", "_hard_sequence", "_persisted_sequence", "messages", "messages_synced",
         "reads_ready", "send_snapshot", "read_log", "changes", "install_snapshot",
         "proposal_dropped", "_new_entries", "_truncate_from", "_reported_role",
-        "_configuration_changed",
+        "_configuration_changed", "joined_before_start", "acknowledged",
     )  # fmt: skip
 
     def __init__(
@@ -163,6 +166,7 @@ class State:
         self._append_configurations([e for e in later if e.index > restored.configuration_at])
         self.membership.commit(commit)
         self.joined = restored.joined or self.log.last.index > 0
+        self.joined_before_start, self.acknowledged = self.joined, NO_ENTRY
         self.role = self.passive_role()
 
         self.now = self.contact_at = self.timer_reset_at = 0
@@ -264,7 +268,7 @@ class State:
     def commit_to(self, index: Index) -> None:
         """Advance the commit index to `index`. A lower index is ignored."""
         if index > self.log.commit:
-            assert index <= self.log.last.index, "the log lost entries that it had acknowledged"
+            assert index <= self.log.last.index, "the commit index is beyond the log"
             self.log.commit = index
             self.membership.commit(index)
 

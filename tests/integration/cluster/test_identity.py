@@ -1,6 +1,7 @@
 """Identity checks at startup, and the exit codes and reasons of `faunadb`."""
 
 import json
+import shutil
 import signal
 import socket
 import subprocess
@@ -71,6 +72,28 @@ def test_member_with_wiped_volume_is_rejected_by_peers(shared_cluster: Cluster) 
     saved.rename(member.data_dir)
     member.start()
     shared_cluster.wait_for_catch_up()
+
+
+def test_member_with_rolled_back_volume_exits_with_a_reason(shared_cluster: Cluster) -> None:
+    member = shared_cluster.followers()[0]
+    old, current = member.data_dir.with_name("old"), member.data_dir.with_name("current")
+    member.signal(signal.SIGTERM)
+    member.exit_code()
+    subprocess.run(["cp", "-a", member.data_dir, old], check=True)  # keeps the files sparse
+    member.start()
+    assert 200 == shared_cluster.leader().query("Collection.create({ name: 'Later' })").status
+    shared_cluster.wait_for_catch_up()
+    member.kill()
+    member.data_dir.rename(current)
+    old.rename(member.data_dir)
+    member.start()
+    outcome = member.exit_code(), member.last_line()["reason"]
+    shutil.rmtree(member.data_dir)
+    current.rename(member.data_dir)
+    member.start()
+    shared_cluster.wait_for_catch_up()
+
+    assert (IDENTITY, "rolled-back") == outcome
 
 
 def test_member_refuses_corrupt_identity_file(shared_cluster: Cluster) -> None:

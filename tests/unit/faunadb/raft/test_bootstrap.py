@@ -223,9 +223,9 @@ def test_snapshot_without_configuration_id_is_rejected() -> None:
     """Without the ID, members would disagree on the value that compare-and-set expects."""
     cluster = Cluster.with_voters(3)
     snapshot = msgspec.structs.replace(meta(2, 9), configuration_id=NO_ENTRY)
+    core(cluster, 2).step(Received(InstallSnapshot(ONE, Term(2), snapshot), nonce_of(1)))
 
-    with pytest.raises(AssertionError, match="has no configuration_id"):
-        core(cluster, 2).step(Received(InstallSnapshot(ONE, Term(2), snapshot), nonce_of(1)))
+    assert core(cluster, 2).installing is None
 
 
 def test_compaction_stops_at_applied_index() -> None:

@@ -6,6 +6,7 @@ Safety rules are numbered as in docs/internals/safety.md.
 import msgspec
 import pytest
 
+from faunadb.errors import Corrupt
 from faunadb.raft import Core, bootstrap_cluster, restore
 from faunadb.raft.entries import (
     Entry,
@@ -217,13 +218,13 @@ def test_member_ignores_its_own_messages() -> None:
     assert EMPTY is cluster.step(1, Received(ack, nonce_of(1)))
 
 
-def test_two_leaders_in_one_term_fail_assertion() -> None:
+def test_two_leaders_in_one_term_stop() -> None:
     cluster = cluster_with_leader()
     for message in (
         Heartbeat(TWO, Term(2), Index(2), 1, 0),
         AppendEntries(TWO, Term(2), core(cluster, 1).last, Index(2), b""),
     ):
-        with pytest.raises(AssertionError, match="both lead term 2"):
+        with pytest.raises(Corrupt, match="both lead term 2"):
             core(cluster, 1).step(Received(message, nonce_of(2)))
 
 

@@ -5,6 +5,7 @@ import random
 import msgspec
 import pytest
 
+from faunadb.errors import Corrupt
 from faunadb.raft.entries import (
     EntryId,
     Index,
@@ -177,7 +178,7 @@ def test_follower_detects_lost_log() -> None:
     cluster = cluster_with_leader()
     heartbeat = Heartbeat(ONE, Term(2), Index(99), 1, 0)
 
-    with pytest.raises(AssertionError, match="lost entries"):
+    with pytest.raises(Corrupt, match="rolled-back"):
         core(cluster, 2).step(Received(heartbeat, nonce_of(1)))
 
 

@@ -35,10 +35,22 @@ EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong 
 NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
-# it is damaged or because the peers know a different directory under this member ID. The reason
-# "identity" is excluded: it indicates a misconfiguration, which an administrator must fix.
+# it is damaged or because the peers know a different or newer directory under this member ID. Two
+# reasons are left to an administrator: "identity" indicates a misconfiguration, and after
+# "conflicting-log" this volume may be the intact one.
 CORRUPTION_REASONS = frozenset(
-    {"chain", "frame", "gap", "header", "log", "snapshot", "state", "tail", "wrong-nonce"}
+    {
+        "chain",
+        "frame",
+        "gap",
+        "header",
+        "log",
+        "rolled-back",
+        "snapshot",
+        "state",
+        "tail",
+        "wrong-nonce",
+    }
 )
 
 

@@ -113,6 +113,18 @@
   voters: [1, 2, 3]
   unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
+- name: volume that was rolled back counts as lost
+  pvcs: [1, 2, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: rolled-back}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: ["persist identity (bootstrapped, next member ID 5)"]
+- name: member whose log conflicts with that of a peer keeps its volume
+  pvcs: [1, 2, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: conflicting-log}, 3]
+  voters: [1, 2, 3]
+  unreachable: [2]
+  actions: []
 - name: identity error is left to the user
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: identity}, 3]

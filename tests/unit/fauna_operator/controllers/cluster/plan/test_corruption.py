@@ -5,10 +5,11 @@ from pathlib import Path
 
 from fauna_operator.controllers.cluster.plan.view import CORRUPTION_REASONS
 
-DISK = Path(__file__).parents[6] / "database/faunadb/disk"
+DATABASE = Path(__file__).parents[6] / "database/faunadb"
 
 
-def test_every_corruption_reason_except_identity_triggers_replacement() -> None:
-    sources = "".join(path.read_text() for path in DISK.rglob("*.py"))
+def test_every_corruption_reason_that_proves_damage_triggers_replacement() -> None:
+    paths = [path for folder in ("disk", "raft") for path in (DATABASE / folder).rglob("*.py")]
+    reasons = re.findall(r'Corrupt\(\s*"([a-z-]+)"', "".join(path.read_text() for path in paths))
 
-    assert {"identity"} == set(re.findall(r'Corrupt\(\s*"([a-z-]+)"', sources)) - CORRUPTION_REASONS
+    assert {"identity", "conflicting-log"} == set(reasons) - CORRUPTION_REASONS
