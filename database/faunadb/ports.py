@@ -163,6 +163,9 @@ class StoredLog(Protocol):
         ...
 
 
+CURSOR_KEY_BYTES = 32
+
+
 class Identity(msgspec.Struct, frozen=True):
     """The identity of a data directory (safety rules 22 and 25 in `docs/internals/safety.md`)."""
 

@@ -23,7 +23,7 @@ from faunadb.disk.directory import (
     open_data_directory,
     recover_single,
 )
-from faunadb.disk.identity import CURSOR_KEY_BYTES, create_identity, read_identity
+from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
@@ -32,7 +32,7 @@ from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.state.applied import AppliedState
-from faunadb.ports import Identity
+from faunadb.ports import CURSOR_KEY_BYTES, Identity
 from faunadb.raft.core import Core, force_new_cluster, restore
 from faunadb.raft.entries import (
     Configuration,

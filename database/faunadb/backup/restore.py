@@ -24,13 +24,7 @@ import msgspec
 
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, iter_copy_pairs
-from faunadb.disk.identity import (
-    CURSOR_KEY_BYTES,
-    ID_BYTES,
-    RESTORING,
-    read_identity,
-    write_identity,
-)
+from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.marker_files import (
     decode_marker,
     encode_marker,
@@ -43,7 +37,7 @@ from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import FEATURE_LEVEL
-from faunadb.ports import Files, Identity, LogRestart
+from faunadb.ports import CURSOR_KEY_BYTES, Files, Identity, LogRestart
 from faunadb.raft.entries import (
     Configuration,
     EntryId,

@@ -26,7 +26,6 @@ NAME = "IDENTITY"
 RESTORING = "RESTORING"
 MAGIC = b"FaunaIDN"
 ID_BYTES = 16
-CURSOR_KEY_BYTES = 32
 
 
 class _IdentityFile(msgspec.Struct, frozen=True):

@@ -59,10 +59,11 @@ class ChunkReader:
     def chunk(self, offset: int) -> bytes:
         """Return the chunk at `offset`, which must be a multiple of 1 MiB.
 
-        Raises `Corrupt` on a read error or a checksum mismatch.
+        Raises `Malformed` if it is not, and `Corrupt` on a read error or a checksum mismatch.
         """
         number, rest = divmod(offset, CHUNK_BYTES)
-        assert rest == 0
+        if rest:
+            raise Malformed(f"the peer requested offset {offset}, at which no chunk begins")
         try:
             data = self._file.pread(CHUNK_BYTES, offset)
             self._file.drop_cache(CHUNK_BYTES, offset)  # it would displace the live state

@@ -16,6 +16,7 @@ from faunadb.net.channel import Channel
 from faunadb.net.frames import WIRE_VERSION, Frame, FrameType, Hello, decode_hello
 from faunadb.net.listener import Listener
 from faunadb.net.tls import Credentials, certificate_cluster_ids, certificate_matches_name
+from faunadb.ports import CURSOR_KEY_BYTES
 from faunadb.raft.entries import MemberId
 
 HANDSHAKE_TIMEOUT_S = 5.0
@@ -80,6 +81,7 @@ class JoinListener:
             and hello.to == self._member
             and hello.member_id != self._member
             and bool(hello.incarnation_salt)
+            and len(hello.cursor_key) == CURSOR_KEY_BYTES
             and self._cluster_id.hex() in certificate_cluster_ids(certificate)
             and certificate_matches_name(certificate, hello.name)
         )

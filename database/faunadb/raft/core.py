@@ -22,6 +22,7 @@ rules are in `docs/internals/safety.md`.
 from collections.abc import Callable, Sequence
 from typing import Any, assert_never
 
+from faunadb.errors import Corrupt
 from faunadb.raft import election, follower, leader
 from faunadb.raft.entries import (
     NO_ENTRY,
@@ -481,10 +482,12 @@ def restore(
     All arguments must already be durable (safety rule 14). `entries` are consecutive and may begin
     before the snapshot. They are discarded if they conflict with it, which happens after a crash
     between a snapshot installation and the truncation of the log. The oldest entries may be stubs
-    (`Entry.as_stub`), in which case the in-memory log begins after the last stub.
+    (`Entry.as_stub`), in which case the in-memory log begins after the last stub. Raises
+    `Corrupt` if the snapshot, the log and the state do not fit together.
     """
     if snapshot is None:
-        assert not entries or entries[0].index == 1, "the log has no beginning and no snapshot"
+        if entries and entries[0].index != 1:
+            raise Corrupt("snapshot", "the log has no beginning and no snapshot")
         base, kept, configurations = _split_stubs(NO_ENTRY, tuple(entries))
         return Restored(
             hard_state=hard_state,
@@ -494,10 +497,12 @@ def restore(
             applied=applied,
             joined=joined,
         )
-    assert snapshot.configuration_id.index > 0, "the snapshot has no configuration_id"
+    if not snapshot.configuration_id.index:
+        raise Corrupt("snapshot", "the snapshot has no configuration_id")
     base, kept = _entries_after_snapshot(snapshot.id, entries)
     stale = entries and not kept and entries[-1].index > snapshot.id.index
-    assert applied >= base.index, "the state is older than the log"
+    if applied < base.index:
+        raise Corrupt("state", f"the state at {applied} is older than the log at {base.index}")
     base, kept, configurations = _split_stubs(base, kept)
     return Restored(
         hard_state=hard_state,
@@ -534,7 +539,8 @@ def _entries_after_snapshot(
     if not entries or entries[-1].index < snapshot.index:
         return snapshot, ()
     first = entries[0]
-    assert first.index <= snapshot.index + 1, "entries between snapshot and log are missing"
+    if first.index > snapshot.index + 1:
+        raise Corrupt("snapshot", "entries between snapshot and log are missing")
     if first.index == snapshot.index + 1:
         return snapshot, tuple(entries) if first.term >= snapshot.term else ()
     if entries[snapshot.index - first.index].id != snapshot:

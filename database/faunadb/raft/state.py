@@ -14,6 +14,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from faunadb.errors import Corrupt
 from faunadb.raft.entries import (
     NO_ENTRY,
     Configuration,
@@ -103,6 +104,15 @@ class Restored(msgspec.Struct, frozen=True):
     stale_from: Index | None = None
 
 
+def _restored_commit(restored: Restored) -> Index:
+    """Return the commit index at startup. Raises `Corrupt` if the log does not reach it."""
+    commit = max(restored.hard_state.commit, restored.applied, restored.configuration_at)
+    last = restored.entries[-1].id if restored.entries else restored.base
+    if commit > last.index:
+        raise Corrupt("tail", f"entry {commit} is committed, but the log ends at {last.index}")
+    return commit
+
+
 class State:
     """All state that `Core.step` reads and modifies. Times are in ticks.
 
@@ -158,7 +168,7 @@ class State:
         self.term = restored.hard_state.term
         self.vote = restored.hard_state.vote
         self.leader = NO_MEMBER
-        commit = max(restored.hard_state.commit, restored.applied, restored.configuration_at)
+        commit = _restored_commit(restored)
         self.log = RaftLog(restored.base, restored.entries, commit=commit)
         self.log.emitted = self.applied = restored.applied
         self.membership = Membership(restored.configuration_id, restored.configuration)

@@ -26,12 +26,13 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.files import DirectoryFiles
-from faunadb.disk.identity import CURSOR_KEY_BYTES, create_identity, read_identity
+from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
 from faunadb.disk.space import segment_bytes
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.model.codec import FEATURE_LEVEL, DisableWrites, Payload, RaiseCeiling, encode_payload
+from faunadb.ports import CURSOR_KEY_BYTES
 from faunadb.raft.core import bootstrap_cluster, force_new_cluster, restore
 from faunadb.raft.entries import (
     Entry,

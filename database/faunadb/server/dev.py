@@ -40,7 +40,8 @@ class NoPeers:
     """The `ports.Peers` implementation for a cluster with one member."""
 
     def set_peers(self, configuration: Configuration) -> None:
-        assert len(configuration.all_peers()) <= 1, "`faunadb dev` has exactly one member"
+        if len(configuration.all_peers()) > 1:
+            fail(USAGE, "usage", "the data directory belongs to a cluster; use `faunadb serve`")
 
     def send(self, to: MemberId, message: Message) -> None:
         raise AssertionError(f"`faunadb dev` has no peers, but sent to member {to}: {message}")

@@ -35,7 +35,8 @@ class PeerInbox:
         return running.node if running is not None else None
 
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:  # noqa: ARG002
-        if self._node is not None:
+        # Only `on_snapshot` knows that a snapshot is on disk, so a peer cannot announce one.
+        if self._node is not None and not isinstance(message, InstallSnapshot):
             self._node.received(nonce, message)
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:

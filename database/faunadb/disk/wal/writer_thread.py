@@ -64,7 +64,8 @@ class WalThread:
 
     def submit(self, write: Write | LogRestart) -> None:
         assert not self._stopping, "the log is closed"
-        assert self._queue.qsize() < QUEUE_WRITES_MAX
+        if self._queue.qsize() >= QUEUE_WRITES_MAX:
+            raise OSError(f"the disk has not completed any of {QUEUE_WRITES_MAX} writes to the log")
         self._queue.put(write)
 
     def compact(self, through: Index) -> None:

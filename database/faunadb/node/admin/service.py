@@ -252,7 +252,10 @@ class MemberAdmin:
             lambda: member.core.leader not in {0, own_id}, TRANSFER_TIMEOUT_S, "unavailable"
         )
         leader = _member_name(member.core.leader, member.core.configuration.value)
-        assert leader is not None
+        if leader is None:
+            raise AdminError(
+                "unavailable", "this member no longer leads; the new leader is unknown"
+            )
         return leader
 
     async def confirm_clock(self) -> ClockReport:

@@ -103,7 +103,7 @@ _CONTENDED = "Transaction was aborted due to detection of concurrent modificatio
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
 _WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
 _RESPONSE_TOO_LARGE = (
-    f"The result of a query that writes is limited to {RESPONSE_BYTES_MAX >> 20} MiB. "
+    f"The result of a query that may write is limited to {RESPONSE_BYTES_MAX >> 20} MiB. "
     "Nothing was written. Return less data."
 )
 _WRITE_TOO_SLOW = (
@@ -450,11 +450,11 @@ class Leader:
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
             self._reply_when_confirmed(evaluated.response, done)
+        elif _is_too_large(evaluated.response):
+            done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not writes and not _needs_idempotency_record(query, evaluated):
             self._ensure_ceiling_above(ts)
             self._reply_when_confirmed(fill_txn_time(evaluated.response, ts), done)
-        elif _is_too_large(evaluated.response):
-            done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not self._tip.is_open:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:

@@ -85,6 +85,11 @@ def test_transfer_stores_the_snapshot_as_received(source: ChunkReader) -> None:
     assert snapshot == storage.opened.snapshots.newest()
 
 
+def test_request_for_an_offset_inside_a_chunk_is_rejected(source: ChunkReader) -> None:
+    with pytest.raises(Malformed, match="no chunk begins"):
+        source.chunk(1)
+
+
 def test_finish_before_last_chunk_is_rejected(source: ChunkReader) -> None:
     """Two leaders may send to one receiver, and one of them may finish the other's transfer."""
     receiver = make_receiver(member(1))

@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from faunadb.errors import Corrupt
 from faunadb.raft import Core, CoreConfig, bootstrap_cluster, restore
 from faunadb.raft.core import force_new_cluster
 from faunadb.raft.entries import (
@@ -94,11 +95,11 @@ def test_restore_keeps_first_entry_of_uncompacted_log() -> None:
 
 def test_restore_detects_missing_entries() -> None:
     """Covers a gap after the snapshot, a log without a start and a state older than the log."""
-    with pytest.raises(AssertionError, match="missing"):
+    with pytest.raises(Corrupt, match="missing"):
         restore(HARD, meta(4, 10), [data(4, 12)], applied=Index(10))
-    with pytest.raises(AssertionError, match="no beginning"):
+    with pytest.raises(Corrupt, match="no beginning"):
         restore(HARD, None, [data(4, 12)], applied=Index(0))
-    with pytest.raises(AssertionError, match="older than the log"):
+    with pytest.raises(Corrupt, match="older than the log"):
         restore(HARD, meta(4, 10), [], applied=Index(3))
 
 

@@ -445,11 +445,12 @@ def test_write_that_outlasts_request_id_window_exceeds_deadline() -> None:
     assert [] == harness.commit()
 
 
-def test_write_with_oversized_response_is_rejected() -> None:
+@pytest.mark.parametrize("effects", [WRITE, NO_WRITES])
+def test_write_with_oversized_response_is_rejected(effects: Effects) -> None:
     """The response may have to be forwarded to another member in a single message."""
     harness = LeaderHarness()
     long = msgspec.structs.replace(OK, data=bytes(RESPONSE_BYTES_MAX + 1))
-    harness.tip.result = Evaluated(long, WRITE)
+    harness.tip.result = Evaluated(long, effects)
 
     assert [InvalidRequest] == statuses(harness.submit())
     assert [] == harness.commit()
