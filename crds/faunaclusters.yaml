@@ -483,8 +483,8 @@ spec:
                           message: shutdownTimeout must be between 0s and 10m
                     queryCacheEntries:
                       description: >-
-                        The number of compiled queries that each member caches. If omitted, it is
-                        4096.
+                        The most compiled queries that each member caches. If omitted, only their
+                        memory is limited, to 1/32 of the member's memory limit.
                       type: integer
                       minimum: 0
                       maximum: 1000000

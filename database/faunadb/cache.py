@@ -23,13 +23,18 @@ Arguments = TypeVarTuple("Arguments")
 
 CACHE_BYTES_DEFAULT = 32 * 1024 * 1024
 ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
+SPARED_MAX = 32  # an eviction spares one entry for each 32 in the cache, but at most 32
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
 _BYTES_PER_TOKEN = 900  # a syntax node and the closures that it compiles to
 _DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
 
 
 class SizedCache(Generic[K, V]):
-    """A cache that evicts the least recently used entries beyond `bytes_max` or `entries_max`.
+    """A cache that evicts entries that were not used recently, beyond `bytes_max` or `entries_max`.
+
+    If slightly more keys than fit are used in turn, the least recently used entry is always the
+    next one needed, and evicting it would turn every lookup into a miss. A large cache therefore
+    spares a few of its oldest entries at each eviction, so that its hit rate falls gradually.
 
     The newest entry is kept even if it alone exceeds `bytes_max`, because its user would otherwise
     rebuild it for every lookup. Values must not be None.
@@ -58,8 +63,12 @@ class SizedCache(Generic[K, V]):
         if not self._entries_max:
             return
         size_bytes += ENTRY_BYTES
-        self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
-        self._entries[key] = value, size_bytes
+        entries = self._entries
+        if self.size_bytes + size_bytes > self.bytes_max or len(entries) >= self._entries_max:
+            for _ in range(min(SPARED_MAX, len(entries) // SPARED_MAX)):
+                entries.move_to_end(next(iter(entries)))
+            self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
+        entries[key] = value, size_bytes
         self.size_bytes += size_bytes
 
     def pop(self, key: K) -> V | None:
@@ -80,6 +89,32 @@ class SizedCache(Generic[K, V]):
         entries = self._entries
         while entries and (self.size_bytes > size_bytes or len(entries) > count):
             self.size_bytes -= entries.popitem(last=False)[1][1]
+
+
+class Memo(dict[K, V]):
+    """The results of `function`, for paths on which a lookup in a `SizedCache` is too slow.
+
+    `memo[key]` calls the function if necessary. Exceptions are not cached. The memo is emptied when
+    it exceeds `bytes_max`, so a miss must be cheap. `size_of` estimates a key and its result.
+    """
+
+    def __init__(
+        self, function: Callable[[K], V], size_of: Callable[[K], int], bytes_max: int
+    ) -> None:
+        self._function, self._size_of, self._bytes_max = function, size_of, bytes_max
+        self._size_bytes = 0
+
+    def __missing__(self, key: K) -> V:
+        result, size_bytes = self._function(key), ENTRY_BYTES + self._size_of(key)
+        if self._size_bytes + size_bytes > self._bytes_max:
+            self.clear()
+        self[key] = result
+        self._size_bytes += size_bytes
+        return result
+
+    def clear(self) -> None:
+        super().clear()
+        self._size_bytes = 0
 
 
 @dataclass(slots=True)

@@ -246,7 +246,7 @@ JWKS_ALLOW_OPTION = click.option(
     default=Tuning.query_cache_entries,
     show_default=True,
     metavar="COUNT",
-    help="Number of compiled queries to cache.",
+    help="Most compiled queries to cache. Their memory is limited too.",
 )
 @click.option(
     "--change-cache-keys",

@@ -12,6 +12,7 @@ from enum import Enum, auto
 
 import msgspec
 
+from faunadb.cache import text_bytes
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.schema_api.endpoints import SchemaRequest
@@ -41,6 +42,12 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     claim: SecretClaim | None = None
     requested_role: str = ""  # the role suffix of a claim's scoped secret, in the form of `role`
     ignores_limits: bool = False  # only for the root secret with the scope `@unlimited`
+
+
+def caller_bytes(caller: Caller) -> int:
+    """Estimate the memory of a caller that is the key of a cache."""
+    payload = b"" if caller.claim is None else caller.claim.payload
+    return text_bytes(caller.role, caller.requested_role, *caller.path) + len(payload)
 
 
 class FeedRequest(msgspec.Struct, frozen=True, array_like=True):

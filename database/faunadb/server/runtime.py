@@ -266,7 +266,7 @@ def _create_engine(
         SystemRandom().bytes,
         InternalErrorLog(logger),
         programs_max=settings.tuning.query_cache_entries,
-        programs_bytes_max=MEMO.bytes_max,
+        cache_bytes_max=MEMO.bytes_max,
     )
 
 

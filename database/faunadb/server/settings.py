@@ -51,7 +51,7 @@ class Tuning:
     max_connection_age_s: int | None = None  # None: a client may keep its connection for ever
     shutdown_delay_s: int = 0
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
-    query_cache_entries: int = 4096
+    query_cache_entries: int = 1_000_000
     change_cache_keys: int = 100_000
     snapshot_log_mib: int | None = None  # None derives it from the size of the volume
     jwks_allowed: tuple[str, ...] = ()

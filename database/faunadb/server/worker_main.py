@@ -69,7 +69,7 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
         incarnation,
         SystemRandom().bytes,
         InternalErrorLog(logger),
-        programs_bytes_max=_CACHE_BYTES_MAX,
+        cache_bytes_max=_CACHE_BYTES_MAX,
     )
     worker = _Worker(data_dir, engine)
     configure_collector()

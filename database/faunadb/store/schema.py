@@ -46,10 +46,11 @@ from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.ports import Reader
 
 BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
-SCHEMAS_CACHED_MAX = 256
 SCHEMA_BYTES_MAX = 16 * 1024 * 1024  # The limit on `Schema.size_bytes`.
 # Garbage collection needs two versions of one schema at the same time.
 SCHEMAS_CACHED_BYTES_MAX = 2 * SCHEMA_BYTES_MAX + 1024 * 1024
+_VERSIONS_CACHED_MAX = 4 * 1024 * 1024 // 128  # 4 MiB of database numbers and versions
+_OBJECT_BYTES = 256  # What a schema and each of its definitions take besides `Schema.size_bytes`.
 # The memory that a parsed definition takes for each of its stored bytes.
 _EXPANSION: Mapping[int, int] = {
     SystemCollection.FUNCTION: 4,
@@ -73,15 +74,15 @@ class Shape(msgspec.Struct, frozen=True):
 
 
 class SchemaCache:
-    """A cache of schemas by (database, version), which is bounded in entries and in bytes.
+    """A cache of schemas by (database, version), which is bounded in bytes.
 
     If the reader raises an exception during a load, the next call continues that load. The event
     loop can therefore load a schema of any size in bounded steps.
     """
 
     def __init__(self) -> None:
-        self._schemas = SizedCache[_Key, Schema](SCHEMAS_CACHED_BYTES_MAX, SCHEMAS_CACHED_MAX)
-        self._loads = SizedCache[_Key, _SchemaLoad](SCHEMA_BYTES_MAX, SCHEMAS_CACHED_MAX)
+        self._schemas = SizedCache[_Key, Schema](SCHEMAS_CACHED_BYTES_MAX)
+        self._loads = SizedCache[_Key, _SchemaLoad](SCHEMA_BYTES_MAX)
         self._latest: dict[int, int] = {}  # The newest version of each database.
 
     def at(self, reader: Reader, scope: int, ts: int) -> Schema:
@@ -96,7 +97,7 @@ class SchemaCache:
         """
         version = self._latest.get(scope)
         if version is None:
-            if len(self._latest) >= SCHEMAS_CACHED_MAX:
+            if len(self._latest) >= _VERSIONS_CACHED_MAX:
                 self._latest.clear()
             version = self._latest[scope] = schema_version(reader, scope, ts)
         return self._load(reader, (scope, version))
@@ -126,7 +127,10 @@ class SchemaCache:
             except BaseException:
                 self._loads.put(key, load, load.size_bytes)
                 raise
-            self._schemas.put(key, schema, schema.size_bytes)
+            objects = 2 + len(schema.collections) + len(schema.functions) + len(schema.roles)
+            size_bytes = schema.size_bytes + _OBJECT_BYTES * objects
+            # Two of the largest schemas must fit, whatever their number of definitions.
+            self._schemas.put(key, schema, min(size_bytes, SCHEMA_BYTES_MAX))
         return schema
 
 

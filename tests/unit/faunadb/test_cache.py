@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import faunadb
-from faunadb.cache import ENTRY_BYTES, MEMO, SizedCache, code_bytes
+from faunadb.cache import ENTRY_BYTES, MEMO, Memo, SizedCache, code_bytes
 from faunadb.fql.compile import compile_query
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
@@ -44,6 +44,35 @@ def test_least_recently_used_entries_are_evicted_by_size() -> None:
 
     assert [1, None, None, 1] == [cache.get(key) for key in "abcd"]
     assert 3000 + 2 * ENTRY_BYTES == cache.size_bytes
+
+
+@pytest.mark.parametrize(
+    ("keys", "hit_rate_min"), [(1000, 1.0), (1010, 0.9), (1100, 0.7), (1500, 0.3)]
+)
+def test_hit_rate_falls_gradually_when_keys_that_are_used_in_turn_do_not_fit(
+    keys: int, hit_rate_min: float
+) -> None:
+    cache, hits = SizedCache[int, int](1000 * ENTRY_BYTES), []
+    for key in [*range(keys)] * 8:
+        hits.append(cache.get(key) is not None)
+        cache.put(key, key, 0)
+
+    assert sum(hits[-4 * keys :]) >= hit_rate_min * 4 * keys
+
+
+def test_busy_entry_survives_a_flood_of_others() -> None:
+    cache = SizedCache[int, int](1000 * ENTRY_BYTES)
+    cache.put(-1, 1, 0)
+    for key in range(5000):
+        cache.put(key, key, 0)
+        assert key % 20 or 1 == cache.get(-1)
+
+
+def test_memo_is_bounded_in_bytes() -> None:
+    memo = Memo[str, str](str.upper, len, 3 * (ENTRY_BYTES + 1000))
+
+    assert ["A", "B", "C", "D"] == [memo[letter * 1000][0] for letter in "abcd"]
+    assert ["d" * 1000] == list(memo)
 
 
 def test_oversized_entry_is_kept_only_until_the_next_one() -> None:

@@ -14,13 +14,18 @@ import hashlib
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable
-from functools import lru_cache
 from http import HTTPStatus
 from time import monotonic
 
-from faunadb.api.auth.header import HEADERS_CACHED_MAX, Authenticator, is_root_with_built_in_role
+from faunadb.api.auth.header import (
+    HEADERS_CACHED_BYTES_MAX,
+    Authenticator,
+    header_bytes,
+    is_root_with_built_in_role,
+)
 from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
 from faunadb.api.ports import Database
+from faunadb.cache import Memo
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
@@ -181,6 +186,8 @@ def _probe_result(caller: Caller, outcome: Outcome) -> Caller | FaunaError:
     return unauthorized() if outcome.http_status == HTTPStatus.UNAUTHORIZED else caller
 
 
-@lru_cache(HEADERS_CACHED_MAX)
-def _digest(authorization: str) -> bytes:
+def _hash(authorization: str) -> bytes:
     return hashlib.blake2b(authorization.encode(), digest_size=16).digest()
+
+
+_digest = Memo(_hash, header_bytes, HEADERS_CACHED_BYTES_MAX).__getitem__

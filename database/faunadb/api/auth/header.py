@@ -18,12 +18,12 @@ import hashlib
 import hmac
 import re
 from collections.abc import Callable, Sequence
-from functools import lru_cache
 from http import HTTPStatus
 
 import msgspec
 
 from faunadb.api.ports import Database, Secret
+from faunadb.cache import Memo
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
@@ -36,8 +36,14 @@ ROOT_KEY_FORMAT = (
 )
 ROOT_SECRET_CHARACTERS_MIN, ROOT_SECRET_DISTINCT_MIN = 16, 6
 UNLIMITED_SCOPE = "@unlimited"  # for the root secret: admin, without the limits of the database
-HEADERS_CACHED_MAX = 256
+HEADERS_CACHED_BYTES_MAX = 4 * 1024 * 1024  # for each cache; about 5,000 keys or tokens
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
+
+
+def header_bytes(authorization: str | None) -> int:
+    """Estimate the memory of an Authorization header and of what is parsed from it."""
+    text = authorization or ""
+    return 200 + 4 * len(text) + 64 * text.count("/")  # Each database of a path is a string.
 
 
 class Authenticator:
@@ -51,16 +57,17 @@ class Authenticator:
     def __init__(self, *root_secrets: str) -> None:
         self.on_change: list[Callable[[], None]] = []  # called after the root secrets have changed
         # Claims are only parsed here, and verified on every query. Root secrets are verified here.
-        self.jwt = lru_cache(HEADERS_CACHED_MAX)(self._jwt)
-        self.caller = lru_cache(HEADERS_CACHED_MAX)(self._caller)
+        self._jwts = Memo(self._jwt, header_bytes, HEADERS_CACHED_BYTES_MAX)
+        self._callers = Memo(self._caller, header_bytes, HEADERS_CACHED_BYTES_MAX)
+        self.jwt, self.caller = self._jwts.__getitem__, self._callers.__getitem__
         self.set_root_secrets(root_secrets)
 
     def set_root_secrets(self, secrets: Sequence[str]) -> None:
         """Accept exactly these root secrets from now on."""
         assert all(secrets), "a root secret must not be empty"
         self._roots = tuple(secret.encode() for secret in secrets)
-        self.jwt.cache_clear()
-        self.caller.cache_clear()
+        self._jwts.clear()
+        self._callers.clear()
         for callback in self.on_change:
             callback()
 

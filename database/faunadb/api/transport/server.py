@@ -117,7 +117,7 @@ class HttpServer:
 
     def _sweep_once(self) -> None:
         now_s = self.state.now_s()
-        self.state.tenant.cache_clear()
+        self.state.tenants.clear()
         self.state.streams.sweep(now_s)
         self.state.failures.report_if_due()
         for connection in list(self._connections):

@@ -6,7 +6,6 @@ all timeouts.
 
 import asyncio
 from collections.abc import Callable
-from functools import lru_cache
 
 from faunadb.api.endpoints.streams import Streams
 from faunadb.api.limits import Limits
@@ -15,12 +14,14 @@ from faunadb.api.responses import Respond, Response, StreamingResponse, error_re
 from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.api.transport.known_heads import KnownHeads
+from faunadb.cache import Memo
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
+from faunadb.node.requests import caller_bytes
 from faunadb.node.tenants.shares import Shares
 
 THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
-TENANTS_CACHED_MAX = 1024
+TENANTS_CACHED_BYTES_MAX = 4 * 1024 * 1024
 
 
 class ServerState:
@@ -41,7 +42,8 @@ class ServerState:
         routes.authenticator.on_change.append(self._cancel_revoked)
         self.requests_in_flight = 0
         self.bodies_bytes = 0  # reserved by `Upload`
-        self.tenant = lru_cache(TENANTS_CACHED_MAX)(routes.tenant)  # cleared by every sweep
+        # Every sweep clears it.
+        self.tenants = Memo(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
         self.body_shares = Shares(limits.bodies_bytes_max)  # of tenants other than the root secret
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500

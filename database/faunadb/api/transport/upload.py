@@ -54,7 +54,7 @@ class Upload:
         caller = request.caller = state.gate.recognize(authorization)
         request.source = intake.source
         self.is_trusted = caller is not None or state.gate.is_familiar(authorization)
-        self._tenant = UNVERIFIED.path if caller is None else state.tenant(caller)
+        self._tenant = UNVERIFIED.path if caller is None else state.tenants[caller]
         if not self.is_trusted:
             request.on_authenticated = partial(intake.authenticate, self._tenant)
         elif not intake.is_authenticated:

@@ -28,7 +28,7 @@ from faunadb.store.keyspace import keys
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.saved_view import SavedView
 
-CALLERS_BYTES_MAX = 4 * 1024 * 1024
+ENTRY_BYTES_MAX = 256 * 1024
 LOOKUPS_MAX = 32  # for one caller; the deepest database needs 12
 _ENTRY_BYTES = 1500  # the key, the context and the saved view, without their variable parts
 _READ_BYTES = 400  # one lookup or range, without the version that it found
@@ -44,7 +44,7 @@ class _Entry(msgspec.Struct, frozen=True):
 class CallerCache:
     """The outcomes of `QueryEngine.enter`, by caller."""
 
-    def __init__(self, bytes_max: int = CALLERS_BYTES_MAX) -> None:
+    def __init__(self, bytes_max: int) -> None:
         self._entries = SizedCache[tuple[Caller, bool], _Entry](bytes_max)
         self.lookups = LookupCounts()
 
@@ -76,7 +76,8 @@ class CallerCache:
         jwt = parse_jwt_claims(claim.payload) if claim and claim.kind == "jwt" else None
         entry = _Entry(saved, context, math.inf if jwt is None else jwt.exp)
         size_bytes = _size_bytes(query.caller, entry)
-        if size_bytes < self._entries.bytes_max // 16:  # otherwise it would evict too many others
+        # A larger entry would evict too many others.
+        if size_bytes < min(ENTRY_BYTES_MAX, self._entries.bytes_max // 16):
             self._entries.put((query.caller, query.hints), entry, size_bytes)
 
     def clear(self) -> None:

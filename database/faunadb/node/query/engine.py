@@ -81,7 +81,8 @@ class QueryEngine:
     """Evaluates queries, feed requests and schema requests.
 
     `cursor_key` and `incarnation` are the same on all members. `on_internal_error` is called with
-    each bug that a query triggers, and may re-raise it.
+    each bug that a query triggers, and may re-raise it. The caches of programs and of callers take
+    up to `cache_bytes_max` each.
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class QueryEngine:
         on_internal_error: Callable[[Exception], object],
         *,
         programs_max: int = PROGRAMS_CACHED_MAX,
-        programs_bytes_max: int = CACHE_BYTES_DEFAULT,
+        cache_bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         # Those of the current request. Only workers check passwords, one request at a time.
         self._password_checks: dict[tuple[int, bytes], PasswordCheck] = {}
@@ -107,8 +108,8 @@ class QueryEngine:
             lambda role, hints: make_context(role=role, hints=hints)
         )
         self.on_internal_error = on_internal_error
-        self.programs = ProgramCache(on_internal_error, programs_max, programs_bytes_max)
-        self.callers = CallerCache()
+        self.programs = ProgramCache(on_internal_error, programs_max, cache_bytes_max)
+        self.callers = CallerCache(cache_bytes_max)
 
     @staticmethod
     def view(

@@ -31,7 +31,7 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.responses import error_response
 from faunadb.node.requests import Query
 
-PROGRAMS_CACHED_MAX = 4096
+PROGRAMS_CACHED_MAX = 1_000_000  # so that only the limit in bytes applies
 PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point
 PREPARED_BYTES_MAX = 16 * 1024 * 1024
 _PREPARED_BYTES_PER_BODY_BYTE = 400  # the decoded values, and a program that may have been evicted

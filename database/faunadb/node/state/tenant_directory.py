@@ -7,7 +7,7 @@ cached until a database or a key changes.
 from collections.abc import Callable, Iterable
 from zlib import crc32
 
-from faunadb.cache import SizedCache, text_bytes
+from faunadb.cache import SizedCache
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import OverBudget
@@ -15,7 +15,7 @@ from faunadb.model.schema import Schema, SystemCollection
 from faunadb.model.values import Ref
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
-from faunadb.node.requests import Caller
+from faunadb.node.requests import Caller, caller_bytes
 from faunadb.node.tenants.tenant import UNVERIFIED, Tenant, tenant_of
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Reader
@@ -44,9 +44,7 @@ class TenantDirectory:
                 tenant = self._resolve(caller, last_ts())
             except Unauthorized:
                 return UNVERIFIED
-            payload = b"" if caller.claim is None else caller.claim.payload
-            size_bytes = text_bytes(caller.role, caller.requested_role, *caller.path) + len(payload)
-            self._tenants.put(caller, tenant, size_bytes)
+            self._tenants.put(caller, tenant, caller_bytes(caller))
         return tenant
 
     def applied(self, writes: Iterable[tuple[bytes, bytes | None]]) -> None:

@@ -60,7 +60,7 @@ def worker_limits(cpus_count: int, cgroups: Cgroups = _OWN_CGROUPS) -> WorkerLim
 
 
 def cache_bytes_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
-    """Return the size of each of the member's two caches of compiled code."""
+    """Return the size of the member's cache of callers and of each cache of compiled code."""
     return min(CACHE_BYTES_MAX, cgroups.memory_bytes() // 32)
 
 

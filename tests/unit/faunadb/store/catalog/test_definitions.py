@@ -157,7 +157,9 @@ def test_unapplied_schema_change_is_visible_at_tip() -> None:
     assert {1024} == set(harness.view().schema.collections)
 
 
-def test_schema_cache_is_bounded() -> None:
+def test_schema_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An empty schema takes memory too."""
+    monkeypatch.setattr("faunadb.store.schema.SCHEMAS_CACHED_BYTES_MAX", 128 * 1024)
     harness, cache = StoreHarness(), SchemaCache()
     with harness.kv.read() as reader:
         for scope in range(300):
