@@ -34,7 +34,7 @@ SETUP = (
 )
 READ = "Register.byId(id)!.value"
 WRITE = "Register.byId(id)!.update({ value: value }).value"
-LONG_WRITE = f"Array.sequence(0, 2500).map(x => x + 1).length\n{WRITE}"
+SLOW = "Set.sequence(0, 5000).count()\n"  # sends the query after it to a worker
 COMPARE_AND_SET = (
     "let register = Register.byId(id)!\n"
     "if (register.value == old) {\n  register.update({ value: value })\n  true\n} else false"
@@ -246,12 +246,12 @@ class Client:
             if self._options.schema_changes and self._scheduler.occurs(0.3):
                 return PlannedOperation(name, "read", None, READ_BY_INDEX, {"number": int(number)})
             return PlannedOperation(name, "read", None, READ, register)
+        slow = SLOW if self._scheduler.occurs(self._options.long_queries) else ""
         if kind == "write":
-            text = LONG_WRITE if self._scheduler.occurs(self._options.long_queries) else WRITE
-            return PlannedOperation(name, "write", value, text, register | {"value": value})
+            return PlannedOperation(name, "write", value, slow + WRITE, register | {"value": value})
         old = self._last_seen(name)
         arguments = register | {"old": old, "value": value}
-        return PlannedOperation(name, "cas", [old, value], COMPARE_AND_SET, arguments)
+        return PlannedOperation(name, "cas", [old, value], slow + COMPARE_AND_SET, arguments)
 
     def _last_seen(self, key: str) -> Any:
         """Return the most recently observed value of `key`, or None."""

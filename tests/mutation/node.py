@@ -30,6 +30,7 @@ MUTATIONS = (
             "share the timestamp",
             "timestamps must increase in log order",
             "The request ID is dated",
+            "ahead of the true time",
             "unbound_variable",
         ),
     ),
