@@ -5,7 +5,14 @@ writes with `pwrite` rather than through its mapping. A process crash therefore 
 transactions, and `force_sync` reports I/O errors. Every stored value starts with a CRC32C of its
 key and value. A mismatch raises `Corrupt`, so damaged data is never returned.
 
+A search also depends on keys that it does not return, and LMDB verifies none of them. Every search
+therefore verifies the pairs on both sides of the position that it reached, and that the wanted key
+lies between them (safety rule 18). The pairs are stored in the order of their undamaged keys, so
+that position is then the right one, whichever leaf or branch keys the search compared on its way.
+
 Invariants:
+- The pairs are stored in the order of their undamaged keys. A write verifies its position like a
+  search, and never overwrites or deletes a pair that it has not verified.
 - Only the `disk` package imports lmdb.
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
   a microsecond.
@@ -57,6 +64,10 @@ _CORRUPTION_ERRORS = (
     lmdb.InvalidError,
     lmdb.VersionMismatchError,
     lmdb.PanicError,
+    lmdb.CursorFullError,  # the branch pages form a cycle
+    lmdb.PageFullError,  # the header of a page misstates its free space
+    lmdb.IncompatibleError,  # a pair has the flags of a named database
+    lmdb.BadTxnError,  # LMDB has met a damaged page earlier in this transaction
 )
 
 
@@ -200,23 +211,30 @@ class LmdbReader:
             stored = self._txn.get(key)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
-        return None if stored is None else _verified_value(key, stored)
+        if stored is not None:
+            return _verified_value(key, stored)
+        if self.first(key, key + b"\0") is not None:
+            raise _misplaced(key)
+        return None
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         try:
             cursor = self._cursor
             if cursor is None:  # A cursor that is already near the key need not start at the root.
                 cursor = self._cursor = self._txn.cursor()
-            if not cursor.set_range(start) or (key := cursor.key()) >= end:
-                return None
-            return key, _verified_value(key, cursor.value())
+            below, above, value = _seek(cursor, start)
+            if above and above < end:
+                return above, value
+            _verify_gap(self._txn, below, above)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
+        return None
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        return _scan(self._txn, start, end, reverse=reverse)
+        scan = _scan_backward if reverse else _scan_forward
+        return scan(self._txn, start, _AFTER_ALL_KEYS if end is None else end)
 
 
 class LmdbWriter(LmdbReader):
@@ -257,7 +275,7 @@ class LmdbWriter(LmdbReader):
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
-            self._txn.cursor().putmulti(stored)
+            _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
@@ -267,7 +285,8 @@ class LmdbWriter(LmdbReader):
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
             for key in keys:
-                self._txn.delete(key)
+                if self.get(key) is not None and not self._txn.delete(key):
+                    raise _misplaced(key)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
@@ -348,13 +367,12 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     """Verify one slice of keys after `after`. Return their number and the last key.
 
     Each key is also looked up from the root, because a corrupt branch page can hide an intact leaf.
-    Keys must ascend, or the scan could loop forever.
     """
     count, size, last = 0, 0, after
-    for key, value in _scan(txn, after, None, reverse=False):
+    for key, value in _scan_forward(txn, after, _AFTER_ALL_KEYS):
         if key == after:
             continue
-        if key < last or txn.get(key) is None:
+        if txn.get(key) is None:
             raise Corrupt("snapshot", f"key {key.hex()} is not reachable from the tree root")
         count, size, last = count + 1, size + len(value), key
         if size >= CHECK_SLICE_BYTES:
@@ -425,29 +443,125 @@ def _open_copy(path: Path) -> Any:
         raise Corrupt("snapshot", f"{path.name} is not a valid LMDB database: {error}") from error
 
 
-def _scan(
-    txn: Any, start: bytes, end: bytes | None, *, reverse: bool
-) -> Iterator[tuple[bytes, bytes]]:
-    """Yield verified pairs. This loop runs for each key of each scan, so it calls no helper."""
-    end = _AFTER_ALL_KEYS if end is None else end
+def _scan_forward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield verified pairs. The loop runs for each key of each scan, so it calls no helper."""
     try:
-        for key, stored in _pairs_from(txn.cursor(), start, end, reverse=reverse):
-            if key < start if reverse else key >= end:
-                return
+        cursor = txn.cursor()
+        below, last, value = _seek(cursor, start)
+        _verify_gap(txn, below, last)
+        if not last or last >= end:
+            return
+        yield last, value
+        has_more = (cursor.next() if below else cursor.first()) and cursor.next()
+        for key, stored in cursor.iternext() if has_more else ():
             value = stored[_VALUE]
             if stored[_CRC] != _pack_crc(crc32c(key + value)):
                 raise _checksum_mismatch(key)
+            if key <= last:
+                raise _misplaced(key)
+            if key >= end:
+                _verify_gap(txn, last, key)
+                return
             yield key, value
+            last = key
     except _CORRUPTION_ERRORS as error:
         raise _as_corrupt(error) from error
 
 
-def _pairs_from(cursor: Any, start: bytes, end: bytes, *, reverse: bool) -> Any:
-    """Return the stored pairs from `start` onwards, or backwards from before `end`."""
-    if reverse:
-        found = end is not _AFTER_ALL_KEYS and cursor.set_range(end)
-        return cursor.iterprev() if (cursor.prev() if found else cursor.last()) else ()
-    return cursor.iternext() if (cursor.set_range(start) if start else cursor.first()) else ()
+def _scan_backward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the pairs of `_scan_forward` in reverse order."""
+    try:
+        cursor = txn.cursor()
+        below, above, _ = _seek(cursor, end)
+        _verify_gap(txn, below, above)
+        if not below or below < start:
+            return
+        last = end
+        for key, stored in cursor.iterprev():
+            value = stored[_VALUE]
+            if stored[_CRC] != _pack_crc(crc32c(key + value)):
+                raise _checksum_mismatch(key)
+            if key >= last:
+                raise _misplaced(key)
+            if key < start:
+                _verify_gap(txn, key, last)
+                return
+            yield key, value
+            last = key
+    except _CORRUPTION_ERRORS as error:
+        raise _as_corrupt(error) from error
+
+
+def _seek(cursor: Any, key: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return the last key before `key`, the first key from `key` on, and the value of the latter.
+
+    Both pairs are verified, and a key that does not exist is `b""`. The cursor is left on the lower
+    key. This runs for each read by ID, so it calls no helper.
+    """
+    if cursor.set_range(key):
+        above, stored = cursor.item()
+        value = stored[_VALUE]
+        if stored[_CRC] != _pack_crc(crc32c(above + value)):
+            raise _checksum_mismatch(above)
+        if above < key:
+            raise _misplaced(above)
+        if not cursor.prev():
+            return b"", above, value
+    elif cursor.last():
+        above = value = b""
+    else:
+        return b"", b"", b""
+    below, stored = cursor.item()
+    if stored[_CRC] != _pack_crc(crc32c(below + stored[_VALUE])):
+        raise _checksum_mismatch(below)
+    if below >= key:
+        raise _misplaced(below)
+    return below, above, value
+
+
+def _verify_gap(txn: Any, below: bytes, above: bytes) -> None:
+    """Raise `Corrupt` unless two keys are also neighbours when each is looked up from the root.
+
+    A damaged page number leads a cursor to an intact leaf that belongs elsewhere, and hides the
+    right leaf. The keys around the gap can then be in order, but one of them has another neighbour
+    at its own place in the tree. As in `_seek`, a key that does not exist is `b""`.
+    """
+    if below:
+        cursor = txn.cursor()
+        if not cursor.set_key(below) or above != (cursor.key() if cursor.next() else b""):
+            raise _misplaced(below)
+    if above:
+        cursor = txn.cursor()
+        if not cursor.set_key(above) or below != (cursor.key() if cursor.prev() else b""):
+            raise _misplaced(above)
+
+
+def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
+    """Store pairs that are in key order, and verify the neighbours between which each one lands.
+
+    Each is verified after it is stored, because an earlier search could take another path through
+    the tree. Raises `Corrupt`, which must abort the transaction.
+    """
+    last: tuple[bytes, bytes] | None = None
+    above = b""  # the key after `last`
+    for pair in pairs:
+        key = pair[0]
+        replaced = cursor.replace(*pair)
+        if replaced is not None:
+            _verified_value(key, replaced)
+        below = cursor.item() if cursor.prev() else None
+        if below is None or below != last or key >= above:
+            if below is not None:
+                _verified_value(*below)
+                if below[0] >= key:
+                    raise _misplaced(below[0])
+            above = _AFTER_ALL_KEYS
+            if (cursor.first() if below is None else cursor.next()) and cursor.next():
+                above, stored = cursor.item()
+                _verified_value(above, stored)
+            if above <= key:
+                raise _misplaced(above)
+        last = pair
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:
@@ -461,10 +575,23 @@ def _checksum_mismatch(key: bytes) -> Corrupt:
     return Corrupt("state", f"the value of key {key.hex()} does not match its checksum")
 
 
+def _misplaced(key: bytes) -> Corrupt:
+    return Corrupt("state", f"key {key.hex()} is not at its place in the tree")
+
+
 def _as_corrupt(error: Exception) -> Corrupt:
     return Corrupt("state", f"a page of the LMDB database is corrupt: {error}")
 
 
 def _as_oserror(error: Exception) -> OSError:
     full = isinstance(error, lmdb.DiskError | lmdb.MapFullError) or "No space" in str(error)
-    return OSError(errno.ENOSPC if full else errno.EIO, f"state: {error}")
+    return OSError(errno.ENOSPC if full else errno.EIO, f"state: {error}", DATA_NAME)
+
+
+def is_failed_state_write(error: BaseException) -> bool:
+    """Return whether LMDB could not write its file, and did not report a lack of space.
+
+    The state must then be rebuilt. A damaged page number in the free list makes LMDB write to an
+    impossible offset, which would fail again after every restart.
+    """
+    return isinstance(error, OSError) and (error.errno, error.filename) == (errno.EIO, DATA_NAME)

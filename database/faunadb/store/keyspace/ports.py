@@ -58,7 +58,10 @@ class Reader(Protocol):
 
 
 class Writer(Reader, Protocol):
-    """A write transaction that sees its own writes. It commits when its context exits normally."""
+    """A write transaction that sees its own writes. It commits when its context exits normally.
+
+    A scan must not be continued after a write.
+    """
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None: ...
 
