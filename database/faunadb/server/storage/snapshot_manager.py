@@ -66,7 +66,7 @@ class SnapshotManager:
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
-        self._scrubber = Scrubber(lambda: directory.engine, verify_hash)
+        self.scrubber = Scrubber(lambda: directory.engine, verify_hash)
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
@@ -152,7 +152,7 @@ class SnapshotManager:
                     self._take_loop(loop),
                     self._send_loop(),
                     self._install_loop(loop),
-                    self._scrubber.run(self._executor),
+                    self.scrubber.run(self._executor),
                 ):
                     group.create_task(self._report_fatal_errors(work))
         finally:

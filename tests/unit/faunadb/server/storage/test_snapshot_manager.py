@@ -177,7 +177,7 @@ async def running(harness: Harness) -> AsyncIterator[Harness]:
             task = group.create_task(harness.manager.run())
             # The simulated engine is not thread-safe, so the scrubber's initial scan on the
             # snapshot thread must finish before the test writes.
-            await until(lambda: harness.manager._scrubber.completed_scans)
+            await until(lambda: harness.manager.scrubber.completed_scans)
             yield harness
             task.cancel()
     finally:
