@@ -146,11 +146,11 @@ class Contended(Unavailable):
     http_status = 409
 
 
-class DataLoss(FaunaError):
-    """Bytes on disk or in a backup do not match their checksum."""
+class DataLoss(Exception):
+    """Bytes on disk or in a backup do not match their checksum.
 
-    code = "internal_error"
-    http_status = 500
+    It is not a `FaunaError`, so that code that turns those into responses cannot hide damage.
+    """
 
 
 class Corrupt(DataLoss):

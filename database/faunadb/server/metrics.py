@@ -215,7 +215,7 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         "Storage of a child database and its descendants. Reported for at most 500 databases.",
         labels=["database"],
     )
-    for path, size_bytes in running.node.member.reads.storage_by_database():
+    for path, size_bytes in running.node.act(running.node.member.reads.storage_by_database) or ():
         storage.add_metric([path], float(size_bytes))
     yield storage
 

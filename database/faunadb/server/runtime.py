@@ -21,6 +21,7 @@ from faunadb.cache import MEMO
 from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
+from faunadb.disk.lmdb_engine import is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
@@ -87,6 +88,7 @@ class RunningMember:
             self._act,
             workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
             ended=self._release_stale_readers,
+            crashed=self._on_worker_crash,
         )
         self.engine = _create_engine(settings, key, incarnation, logger)
         self.state = AppliedState(
@@ -209,7 +211,7 @@ class RunningMember:
     def fatal(self, error: BaseException) -> None:
         """Report `error` and exit immediately, because the process can no longer be trusted.
 
-        If the state is corrupt, it is marked to be rebuilt at the next start.
+        If the state is corrupt or cannot be written, it is marked to be rebuilt at the next start.
         """
         sys.stderr.write("".join(traceback.format_exception(error)))
         code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
@@ -219,6 +221,8 @@ class RunningMember:
                 self.directory.invalidate_state()
         elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
             detail += f". {VOLUME_FULL_HINT}"
+        elif is_failed_state_write(error):
+            self.directory.invalidate_state()
         with contextlib.suppress(SystemExit):
             fail(code, reason, detail)
         sys.stderr.flush()
@@ -249,6 +253,11 @@ class RunningMember:
 
     def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()
+
+    def _on_worker_crash(self) -> None:
+        message = "a query worker crashed; verifying the state in the background"
+        self.logger.event("worker_crashed", level="warning", message=message)
+        self.snapshots.scrubber.hurry()
 
     def _worker_state(self) -> tuple[str, int]:
         path: str = getattr(self.directory.engine, "path", "")

@@ -22,7 +22,7 @@ from pathlib import Path
 from faunadb.cache import MEMO
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
-from faunadb.errors import FaunaError, InvalidRequest, TooManyPending
+from faunadb.errors import Corrupt, FaunaError, InvalidRequest, TooManyPending, UnsupportedFormat
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.fql.runtime.budget import (
     RECURSION_LIMIT_DEEP,
@@ -122,6 +122,10 @@ class _Worker:
                 done = _error_result(InvalidRequest(_OUT_OF_MEMORY), is_exhausted=True)
             except FaunaError as error:
                 done = _error_result(error)
+            except UnsupportedFormat:
+                raise  # the state is intact, and must not be rebuilt
+            except Corrupt as error:
+                done = JobResult(damage=error.detail)
             sink.write(encode_frame(done))
             sink.flush()
             del job, done

@@ -15,7 +15,14 @@ from pathlib import Path
 import pytest
 
 from faunadb.disk.lmdb_engine import LmdbEngine
-from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Malformed, TooManyPending
+from faunadb.errors import (
+    Corrupt,
+    DeadlineExceeded,
+    FaunaError,
+    InvalidRequest,
+    Malformed,
+    TooManyPending,
+)
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import Tenant
@@ -69,16 +76,20 @@ class Pool:
         self.pool = WorkerPool(
             command,
             b"k" * 32,
-            lambda: (self.state, 9),
+            self._job_context,
             self.clock,
             self._dispatch,
             workers_max=2,
             ended=self._on_exit,
+            crashed=lambda: None,
         )
 
     @staticmethod
     def _dispatch(event: Callable[[], None]) -> None:
         event()
+
+    def _job_context(self) -> tuple[str, int]:
+        return self.state, 9
 
     def _on_exit(self) -> None:
         self.exits += 1
@@ -128,6 +139,31 @@ async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(TIMEOUT_S):
         while not condition():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+
+
+def test_damage_that_a_worker_finds_is_fatal_unless_the_state_was_replaced(root: Path) -> None:
+    data = root / STATE / "data.mdb"
+    data.write_bytes(data.read_bytes().replace(b"\xa1n\x07", b"\xa1n\x06"))
+    survived: list[bool] = []
+
+    class ReplacedOnce(Pool):
+        """A member that replaces its state while the first job runs."""
+
+        def _job_context(self) -> tuple[str, int]:
+            return next(states), 9
+
+    async def run() -> None:
+        async with running(ReplacedOnce(root)) as pool:
+            assert isinstance(await pool.read("A.all().first()!.n"), TooManyPending)
+            survived.append(True)
+            await pool.read("A.all().first()!.n")
+
+    states = iter([STATE, "state-2", STATE, STATE])
+    with pytest.raises(ExceptionGroup) as raised:
+        asyncio.run(run())
+
+    assert raised.group_contains(Corrupt)
+    assert survived
 
 
 def test_oversized_read_result_stays_in_the_worker(root: Path) -> None:

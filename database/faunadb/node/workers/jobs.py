@@ -106,7 +106,8 @@ def evaluate_job(
 ) -> JobResult | FaunaError:
     """Evaluate a job against the stored state in `reader`, with a worker's budget.
 
-    The response still has placeholders for the transaction time. Raises `MemoryError`.
+    The response still has placeholders for the transaction time. Raises `MemoryError`, and
+    `Corrupt`, which must stop the member.
     """
     # A page of an event feed ends shortly before the query's timeout.
     end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION

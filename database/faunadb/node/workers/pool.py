@@ -11,6 +11,10 @@ to be killed by a job that had spent almost all its time in the queue.
 
 The same applies to a job that is cancelled. `scheduler.py` shares the workers between tenants.
 
+A worker that finds damage in the state stops the member, even if its job has already failed (safety
+rule 18). A worker that crashes may have met a damaged page, but its query can also be the cause, so
+the crash is only reported to `crashed`.
+
 Workers have the member's scheduling priority, because logins and schema changes depend on them. To
 protect the latency of short queries, one CPU is kept free of workers: when all CPUs are busy, the
 kernel stops searching for a free one, and a waking task waits for another task's slice to end.
@@ -26,6 +30,7 @@ worker also exits with the thread that started it, so that thread must live as l
 import asyncio
 import contextlib
 import os
+import signal
 import socket
 import subprocess
 from collections.abc import Callable, Sequence
@@ -35,7 +40,7 @@ from typing import TypeVar
 
 import msgspec
 
-from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
+from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.jobs import JobDone, Workers
@@ -56,6 +61,7 @@ START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
 _QUEUE_FULL_MESSAGE = "Too many long queries are waiting for a worker. Retry later."
+_DAMAGE_MESSAGE = "The query read a damaged state file. Nothing was applied. Retry the query."
 _WORKER_DIED_MESSAGE = (
     "The worker process exited while evaluating the query. The query may need too much memory."
 )
@@ -91,16 +97,18 @@ class WorkerPool(Workers):
         *,
         workers_max: int,
         ended: Callable[[], object],
+        crashed: Callable[[], None],
     ) -> None:
         """Create a pool that starts up to `workers_max` workers with `command`.
 
         `cursor_key` is sent over the worker's socket, because command lines are visible to other
         processes. `job_context` returns the state directory and the member's worker number. `act`
         runs a callback in the member's current batch. `ended` frees the resources of a worker that
-        has exited.
+        has exited. `crashed` is called as well if a signal other than SIGKILL ended it.
         """
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
+        self._on_worker_crash = crashed
         self._workers_max = workers_max
         self._scheduler = WorkerScheduler[_Task](workers_max)
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
@@ -265,6 +273,8 @@ class WorkerPool(Workers):
         worker.process.kill()
         await asyncio.shield(self._on_thread(worker.process.wait))  # reaped even if cancelled
         self._on_worker_exit()
+        if worker.process.returncode < 0 and worker.process.returncode != -signal.SIGKILL:
+            self._on_worker_crash()
 
     def _on_thread(self, work: Callable[[], T]) -> "asyncio.Future[T]":
         return asyncio.get_running_loop().run_in_executor(self._starter, work)
@@ -285,6 +295,8 @@ class WorkerPool(Workers):
                 if length > JOB_BYTES_MAX:
                     return TooManyPending(_WORKER_DIED_MESSAGE)
                 done = await _decode_in_steps(await worker.reader.readexactly(length))
+                if done.damage:
+                    return self._report_damage(job, done.damage)
                 outcome = decode_refusal(done.refusal) if done.response is None else done
                 worker.is_exhausted = done.is_exhausted
                 return outcome
@@ -292,6 +304,16 @@ class WorkerPool(Workers):
             return DeadlineExceeded(_DEADLINE_MESSAGE)
         except (asyncio.IncompleteReadError, OSError, Malformed):
             return TooManyPending(_WORKER_DIED_MESSAGE)
+
+    def _report_damage(self, job: Job, detail: str) -> FaunaError:
+        """Stop the member, unless it no longer uses the state that `job` has read."""
+
+        def stop() -> None:
+            raise Corrupt("state", detail)
+
+        if job.state == self._job_context()[0]:
+            self._act(stop)
+        return TooManyPending(_DAMAGE_MESSAGE)
 
     def _deliver(self, task: _Task, outcome: JobResult | FaunaError) -> None:
         """Report the outcome of a task, unless it already has one."""

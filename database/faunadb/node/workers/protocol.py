@@ -46,7 +46,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
 
     `refusal` is encoded by `error_codec`. `is_exhausted` means that the worker reached its memory
     limit and must be replaced. `parts` holds the reads and writes that `split_result` has moved out
-    of `effects`.
+    of `effects`. `damage` is the detail of a `Corrupt` that reading the state has raised.
     """
 
     response: QueryResponse | None = None
@@ -54,6 +54,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     refusal: bytes = b""
     is_exhausted: bool = False
     parts: tuple[bytes, ...] = ()
+    damage: str = ""
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):
