@@ -70,7 +70,7 @@ from faunadb.raft.messages import AppendEntries, Message
 from faunadb.raft.state import NO_MEMBER
 
 TICK_S = 0.01
-CAMPAIGN_TICKS_MAX = 200  # longer than any election timeout
+CAMPAIGN_TICKS_MAX = 200  # a sole voter that may campaign needs only one
 FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
 TIMEOUT_CHECK_EVERY_TICKS = 10
 

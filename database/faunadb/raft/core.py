@@ -8,6 +8,7 @@ Suggested reading order:
 2. This module routes each event to its handler.
 3. `follower`, `election` and `leader` contain the algorithm.
 4. `state`, `log`, `progress`, `membership`, `reads` and `quorum` contain its data structures.
+5. `timing` derives the timeouts from the measured speed of the disks and the network.
 
 Invariants: the core has no clock, randomness or I/O, and raises only assertion errors. Time arrives
 as `Tick` events, which also carry a random number.
@@ -181,6 +182,11 @@ class Core:
         return 0 if self._s.role is Role.LEADER else self._s.now - self._s.contact_at
 
     @property
+    def election_timeout_ticks(self) -> int:
+        """The time that this member currently allows for an election, without the random part."""
+        return self._s.timing.backoff_timeout + self._s.timing.sync_allowance
+
+    @property
     def last(self) -> EntryId:
         return self._s.log.last
 
@@ -239,8 +245,8 @@ class Core:
     def progress(self) -> tuple[ProgressView, ...]:
         """Return the replication progress of each peer, ordered by ID. Empty unless leader."""
         s = self._s
-        last, ticks = s.log.last.index, s.config.election_ticks
-        return tuple(s.peers[member].view(last, s.now, ticks) for member in sorted(s.peers))
+        last = s.log.last.index
+        return tuple(s.peers[member].view(last, s.now, s.timing) for member in sorted(s.peers))
 
     def committed_after(
         self, index: Index, through: Index, *, entries_max: int, bytes_max: int
@@ -342,7 +348,7 @@ def _on_rare_event(
                 leader.request_transfer(s, event.to)
         case DiskState():
             # Only the stall matters here. The caller handles free space (safety rule 21).
-            s.stall_ticks = event.stall_ticks
+            s.timing.stall = event.stall_ticks
             if s.role is Role.LEADER:
                 leader.disk_stalled(s)
         case PeerLost():
@@ -416,7 +422,7 @@ def _reject_stale_term(s: State, m: Message) -> None:
     """Reply to a request from an earlier term, so that its sender learns the current term."""
     match m:
         case AppendEntries() | Heartbeat():
-            s.send(m.sender, HeartbeatResponse(s.me, s.term, 0, s.stall_ticks))
+            s.send(m.sender, HeartbeatResponse(s.me, s.term, 0, s.timing.stall, s.timing.sync))
         case VoteRequest():
             s.send(m.sender, VoteResponse(s.me, s.term, granted=False))
         case ReadRequest():

@@ -27,7 +27,9 @@ def may_campaign(s: State) -> bool:
     """Return True if this member is a voter with a log and a responsive disk.
 
     A member that is installing a snapshot or has a large apply backlog does not campaign, because a
-    leader serves queries from its applied state.
+    leader serves queries from its applied state. A member in a long sync waits for the end of it,
+    as its own vote would have to. That favors the faster disks, and does not block an election
+    among slow ones, because a member without a leader receives no further entries.
     """
     return (
         s.membership.may_lead(s.me)
@@ -36,7 +38,7 @@ def may_campaign(s: State) -> bool:
         and s.log.last.index > 0
         and s.installing is None
         and not s.log.is_far_behind
-        and s.stall_ticks < s.config.election_ticks
+        and s.timing.stall < s.timing.minimum
     )
 
 
@@ -80,7 +82,7 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
       yields only once per term, because the sender may be unable to reach a majority.
     """
     granted = s.joined and m.term >= s.term and m.last >= s.log.last and not s.lease_holds()
-    s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted))
+    s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted, s.timing.sync))
     if s.role is not Role.PRE_CANDIDATE:
         return
     if m.last < s.log.last:
@@ -92,6 +94,7 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
 
 def on_pre_vote_response(s: State, m: PreVoteResponse) -> None:
     if m.request_term == s.term:
+        s.timing.peer_sync = max(s.timing.peer_sync, m.sync_ticks)
         s.votes[m.sender] = m.granted
         _count_pre_votes(s)
 

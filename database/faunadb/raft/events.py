@@ -173,8 +173,8 @@ class DiskState(msgspec.Struct, frozen=True, gc=False):
 
     - `free_bytes` is ignored by the core. Admission control is up to the caller (safety rule 21).
     - `stall_ticks` is the age of the oldest pending fsync. Report it at least once per heartbeat
-      interval during a slow fsync, and report 0 afterwards. A member whose disk stalls for an
-      election timeout steps down and does not campaign.
+      interval during a slow fsync, and report 0 afterwards. A member whose disk has stalled for the
+      minimum election timeout does not campaign. It steps down if a quorum has much faster disks.
     """
 
     free_bytes: int

@@ -30,29 +30,28 @@ def tick(s: State, random: float) -> None:
     """Start a pre-vote if the election timeout has passed, and expire or resend read requests."""
     if s.now == 1:
         s.reads.randomize_round(random)
+    if s.timing.is_electing and not s.durable:
+        s.restart_timer()  # The election cannot proceed until the vote is synced and sent.
     if s.timeout == 0:
         s.timeout = _random_timeout(s, random)
     if s.now - s.timer_reset_at >= s.timeout:
+        s.timing.is_electing = False
         if election.may_campaign(s):
             election.pre_campaign(s)
         else:
             _forget_leader(s)
     if s.now % s.config.heartbeat_ticks == 0 and (s.reads.running or s.reads.waiting):
-        for read in s.reads.expire(s.now - s.config.election_ticks):
+        for read in s.reads.expire(s.now - s.timing.contact_timeout):
             s.complete_read(read, None)
         _send_read_request(s)
 
 
 def _random_timeout(s: State, random: float) -> int:
-    """Return a timeout in [election_ticks, 2 * election_ticks).
-
-    A sole voter campaigns after one tick. As a candidate it gets the full timeout, because it must
-    wait for the fsync of its own vote.
-    """
+    """Return the time until the next pre-vote, which is one tick for a sole voter."""
     sole = s.membership.voters == {s.me} and not s.membership.outgoing
     if sole and s.role is not Role.CANDIDATE:
         return 1
-    return s.config.election_ticks + int(random * s.config.election_ticks)
+    return s.timing.random_timeout(random)
 
 
 def _forget_leader(s: State) -> None:
@@ -81,19 +80,18 @@ def _follow(s: State, leader: MemberId) -> None:
 
 
 def on_heartbeat(s: State, m: Heartbeat) -> None:
-    """Advance the commit index and respond to the heartbeat.
-
-    A heartbeat from a leader whose disk is stalled does not reset the election timer, so that such
-    a leader gets replaced (the failure reported in etcd issue 13527).
-    """
-    _check_sole_leader(s, m.sender)
-    if m.stall_ticks < s.config.election_ticks:
-        _follow(s, m.sender)
+    """Adopt the leader's measurements, advance the commit index and respond to the heartbeat."""
+    _follow(s, m.sender)
+    timing = s.timing
+    timing.peer_sync = m.sync_ticks
+    if m.round_trip_ticks != timing.round_trip:
+        timing.round_trip = m.round_trip_ticks
+        s.restart_timer()
     # An empty data directory ignores the commit index, which was meant for the one it replaced.
     if m.commit > s.log.commit and s.joined and s.installing is None:
         _commit_acknowledged(s, m)
     if m.round:
-        s.send(m.sender, HeartbeatResponse(s.me, s.term, m.round, s.stall_ticks))
+        s.send(m.sender, HeartbeatResponse(s.me, s.term, m.round, timing.stall, timing.sync))
 
 
 def _commit_acknowledged(s: State, m: Heartbeat) -> None:

@@ -29,6 +29,7 @@ from faunadb.raft.events import ChangeOp, ChangeRequested, LogRead, ReadLog, Rol
 from faunadb.raft.evidence import conflicting_log
 from faunadb.raft.membership import add_learner, leave_joint, promote, remove, swap
 from faunadb.raft.messages import (
+    COUNT_MAX,
     AppendEntries,
     AppendResponse,
     Heartbeat,
@@ -51,6 +52,7 @@ def become_leader(s: State) -> None:
     """Become leader and append a NOOP to commit earlier terms' entries (dissertation 3.6.2)."""
     s.drop_reads()
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
+    s.timing.is_electing = False
     s.peers = {}
     s.transfer_to = NO_MEMBER
     s.uncommitted_bytes = sum(len(e.raw) for e in s.log.iter_from(s.log.commit + 1))
@@ -68,14 +70,30 @@ def tick(s: State) -> None:
             _begin_round(s)  # A member of that quorum may have failed.
         return
     s.heartbeat_at = s.now
-    if s.now - _last_quorum_contact(s) > s.config.election_ticks:
+    _update_timing(s)
+    if s.now - _last_quorum_contact(s) > s.timing.backoff_timeout:
         s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
     if s.transfer_to != NO_MEMBER:
         _advance_transfer(s)
-    for read in s.reads.expire(s.now - s.config.election_ticks):
+    for read in s.reads.expire(s.now - s.timing.contact_timeout):
         s.complete_read(read, None)
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
+
+
+def _update_timing(s: State) -> None:
+    """Combine the voters' measurements. The heartbeats pass the result on to the followers."""
+    voters = s.membership.voters | s.membership.outgoing
+    active = [peer for peer in s.peers.values() if peer.is_in_contact(s.now, s.timing)]
+    s.timing.peer_sync = max([p.sync_ticks for p in active if p.member in voters], default=0)
+    round_trips = {member: peer.round_trip.ticks for member, peer in s.peers.items()}
+    s.timing.round_trip = _time_for_quorum(s, round_trips | {s.me: 0})
+
+
+def _time_for_quorum(s: State, ticks: dict[MemberId, int]) -> int:
+    """Return the time that the fastest quorum needs. A voter missing from `ticks` needs forever."""
+    spare = {member: COUNT_MAX - needed for member, needed in ticks.items()}
+    return COUNT_MAX - joint_value(s.membership.voters, s.membership.outgoing, spare)
 
 
 def _last_quorum_contact(s: State) -> int:
@@ -91,7 +109,18 @@ def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
         if peer is not None:
             commit = min(s.log.commit, peer.match)
             peer.commit_sent = max(peer.commit_sent, commit)
-            s.send(member, Heartbeat(s.me, s.term, commit, round_, s.stall_ticks))
+            peer.round_trip.on_sent(round_, s.now)
+            _send_heartbeat(s, peer, commit, round_)
+
+
+def _send_heartbeat(s: State, peer: Progress, commit: Index, round_: int) -> None:
+    sync = max(s.timing.sync, s.timing.peer_sync)
+    round_trip = max(s.timing.round_trip, peer.round_trip.ticks)
+    s.send(peer.member, Heartbeat(s.me, s.term, commit, round_, sync, round_trip))
+
+
+def _new_progress(s: State, member: MemberId, nonce: bytes) -> Progress:
+    return Progress(member, nonce, last=s.log.last.index, now=s.now, round_trip=s.timing.round_trip)
 
 
 def _update_peers(s: State) -> None:
@@ -102,7 +131,7 @@ def _update_peers(s: State) -> None:
             continue
         progress = s.peers.get(peer.id)
         if progress is None or peer.nonce not in {b"", progress.nonce}:
-            progress = Progress(peer.id, peer.nonce, last=s.log.last.index, now=s.now)
+            progress = _new_progress(s, peer.id, peer.nonce)
         peers[peer.id] = progress
     s.peers, s.read_quorum = peers, ()
 
@@ -114,7 +143,7 @@ def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
     """
     peer = s.peers.get(member)
     if peer is not None and peer.nonce != nonce:
-        s.peers[member] = Progress(member, nonce, last=s.log.last.index, now=s.now)
+        s.peers[member] = _new_progress(s, member, nonce)
 
 
 # ---------------------------------------------------------------- replication
@@ -278,7 +307,9 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     if peer is None:
         return
     is_first_in_tick = peer.last_contact_at < s.now
-    peer.last_contact_at, peer.stall_ticks, peer.paused = s.now, m.stall_ticks, False
+    peer.last_contact_at, peer.paused = s.now, False
+    peer.stall_ticks, peer.sync_ticks = m.stall_ticks, m.sync_ticks
+    peer.round_trip.on_response(m.round, s.now)
     if m.round > peer.round_acked:
         peer.round_acked = m.round
         if s.reads.running:
@@ -328,7 +359,7 @@ def _send_commit(s: State, peer: Progress) -> None:
     """Send the commit index to an up-to-date peer, which has no append to learn it from."""
     if peer.match == s.log.last.index and peer.commit_sent < s.log.commit:
         peer.commit_sent = s.log.commit
-        s.send(peer.member, Heartbeat(s.me, s.term, s.log.commit, 0, s.stall_ticks))
+        _send_heartbeat(s, peer, s.log.commit, 0)
 
 
 def _configuration_committed(s: State) -> None:
@@ -456,9 +487,7 @@ def _check_active_quorum(s: State, planned: Configuration) -> str:
 
 def _is_active(s: State, member: MemberId) -> bool:
     peer = s.peers.get(member)
-    return member == s.me or (
-        peer is not None and s.now - peer.last_contact_at < s.config.election_ticks
-    )
+    return member == s.me or (peer is not None and peer.is_in_contact(s.now, s.timing))
 
 
 def _check_caught_up(s: State, learner: Peer) -> str:
@@ -470,7 +499,7 @@ def _check_caught_up(s: State, learner: Peer) -> str:
     peer = s.peers[learner.id]
     if peer.nonce != learner.nonce:
         return f"member {peer.member} has a different data directory (nonce) than the request"
-    if not peer.caught_up(s.log.last.index, s.now, s.config.election_ticks):
+    if not peer.keeps_up(s.log.last.index, s.now, s.timing):
         missing_count = s.log.last.index - peer.match
         return f"member {peer.member} has not caught up: it lacks {missing_count} entries"
     return ""
@@ -490,13 +519,14 @@ def _format_id(id_: EntryId) -> str:
 def request_transfer(s: State, to: MemberId) -> None:
     """Start a leadership transfer to the voter `to`, or to the best candidate if it is 0.
 
-    Proposals are dropped during the transfer, which is abandoned after an election timeout. A
-    target that is not another voter is ignored.
+    Proposals are dropped during the transfer, which is abandoned after the contact timeout plus the
+    time that the target's disk needs. A target that is not another voter is ignored.
     """
     target = to if to != NO_MEMBER else _transfer_target(s)
     if target in s.peers and target in s.membership.voters:
         s.transfer_to = target
-        s.transfer_until = s.now + s.config.election_ticks
+        allowance = s.timing.allowance_for(s.peers[target].sync_ticks)
+        s.transfer_until = s.now + s.timing.contact_timeout + allowance
         _advance_transfer(s)
 
 
@@ -511,16 +541,15 @@ def _advance_transfer(s: State) -> None:
 
 def _transfer_target(s: State) -> MemberId:
     """Return the responsive voter with the most replicated entries, or `NO_MEMBER`."""
-    limit = s.config.election_ticks
     eligible = [
         peer
         for member, peer in s.peers.items()
-        if member in s.membership.voters
-        and s.now - peer.last_contact_at < limit
-        and peer.stall_ticks < limit
+        if member in s.membership.voters and peer.is_responsive(s.now, s.timing)
     ]
     best = max(
-        eligible, key=lambda peer: (peer.match, -peer.stall_ticks, -peer.member), default=None
+        eligible,
+        key=lambda peer: (peer.match, -peer.expected_sync_ticks(s.now), -peer.member),
+        default=None,
     )
     return best.member if best else NO_MEMBER
 
@@ -534,6 +563,15 @@ def step_down(s: State) -> None:
 
 
 def disk_stalled(s: State) -> None:
-    """Step down if the disk has stalled for an election timeout and another voter exists."""
-    if s.stall_ticks >= s.config.election_ticks and (s.membership.voters - {s.me}):
+    """Step down if the other voters can form a quorum with much faster disks (safety rule M8).
+
+    One fast voter is not enough. If every quorum includes a slow disk, each commit waits for it
+    under any leader, and an election would only add an outage.
+    """
+    syncs = {
+        member: peer.expected_sync_ticks(s.now)
+        for member, peer in s.peers.items()
+        if peer.round_acked and peer.is_in_contact(s.now, s.timing)
+    }
+    if s.timing.is_slower_than(_time_for_quorum(s, syncs)):
         step_down(s)

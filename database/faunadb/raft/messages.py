@@ -57,13 +57,15 @@ class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 class PreVoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     """The response to the pre-vote that was requested in `request_term`.
 
-    If `term` is higher than the pre-candidate's own, the pre-candidate adopts it.
+    If `term` is higher than the pre-candidate's own, the pre-candidate adopts it. `sync_ticks` is
+    the sender's recent sync time, for which its vote will have to wait.
     """
 
     sender: _Sender
     term: _Term
     request_term: _Term
     granted: bool
+    sync_ticks: _Count = 0
 
 
 class VoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
@@ -122,26 +124,30 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     - `commit` is the index up to which the receiver may commit.
     - `round` is the read round that a response confirms. A heartbeat with round 0 only announces
       the commit index and gets no response.
-    - `stall_ticks` is the age of the leader's oldest pending fsync.
+    - `sync_ticks` is the longest recent sync time among the voters.
+    - `round_trip_ticks` is the round-trip time on which the receiver must base its timeouts.
     """
 
     sender: _Sender
     term: _Term
     commit: _Index
     round: _Count
-    stall_ticks: _Count
+    sync_ticks: _Count
+    round_trip_ticks: _Count = 0
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     """A confirmation that the sender was still in `term` when it received `round`.
 
-    `stall_ticks` is the age of the sender's oldest pending fsync.
+    `stall_ticks` is the age of the sender's oldest pending fsync, and `sync_ticks` is the time that
+    its recent ones took.
     """
 
     sender: _Sender
     term: _Term
     round: _Count
     stall_ticks: _Count
+    sync_ticks: _Count = 0
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):

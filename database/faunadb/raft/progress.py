@@ -21,6 +21,7 @@ from enum import Enum
 import msgspec
 
 from faunadb.raft.entries import NO_ENTRY, EntryId, Index, MemberId
+from faunadb.raft.timing import RoundTrip, Timing
 
 
 class ProgressState(Enum):
@@ -32,7 +33,10 @@ class ProgressState(Enum):
 
 
 class ProgressView(msgspec.Struct, frozen=True):
-    """An immutable copy of a peer's `Progress`, for status reports."""
+    """An immutable copy of a peer's `Progress`, for status reports.
+
+    `is_responsive` is True if the peer is in contact and its disk, however slow, does not hang.
+    """
 
     member: MemberId
     nonce: bytes
@@ -40,7 +44,8 @@ class ProgressView(msgspec.Struct, frozen=True):
     next: int
     state: ProgressState
     ticks_since_contact: int
-    stall_ticks: int
+    sync_ticks: int
+    is_responsive: bool
     caught_up: bool
 
 
@@ -57,6 +62,8 @@ class Progress:
     - `last_contact_at` is the tick of the last response. It starts at the current tick, so a new
       leader gives each peer one election timeout to respond.
     - `stall_ticks` is the age of the peer's oldest pending fsync, as last reported.
+    - `sync_ticks` is the time that the peer's recent fsyncs took, as last reported.
+    - `round_trip` measures the time that the peer takes to respond to a heartbeat.
     - `round_acked` is the latest read round that the peer has acknowledged.
     - `commit_sent` is the highest commit index that was sent to the peer.
     - `inflight_bytes` is the size of the unacknowledged appends.
@@ -81,11 +88,15 @@ class Progress:
         "paused",
         "reading_disk",
         "round_acked",
+        "round_trip",
         "stall_ticks",
         "state",
+        "sync_ticks",
     )
 
-    def __init__(self, member: MemberId, nonce: bytes, *, last: int, now: int) -> None:
+    def __init__(
+        self, member: MemberId, nonce: bytes, *, last: int, now: int, round_trip: int = 0
+    ) -> None:
         self.member = member
         self.nonce = nonce
         self.match = Index(0)
@@ -95,7 +106,8 @@ class Progress:
         self.reading_disk = False
         self.last_from_disk = NO_ENTRY
         self.last_contact_at = now
-        self.stall_ticks = 0
+        self.stall_ticks = self.sync_ticks = 0
+        self.round_trip = RoundTrip(round_trip)
         self.round_acked = 0
         self.commit_sent = 0
         self.inflight_bytes = 0
@@ -185,6 +197,21 @@ class Progress:
         self._inflight.clear()
         self.inflight_bytes = 0
 
+    # ------------------------------------------------------------ health
+
+    def is_in_contact(self, now: int, timing: Timing) -> bool:
+        return now - self.last_contact_at < timing.contact_timeout
+
+    def is_responsive(self, now: int, timing: Timing) -> bool:
+        """Return True if the peer is in contact and its disk, however slow, does not hang."""
+        is_hanging = timing.is_hanging(self.stall_ticks, self.sync_ticks)
+        return self.is_in_contact(now, timing) and not is_hanging
+
+    def expected_sync_ticks(self, now: int) -> int:
+        """Return the peer's sync time, assuming that a sync it reported as pending still is."""
+        report_age = now - self.last_contact_at + self.round_trip.latest
+        return max(self.sync_ticks, self.stall_ticks + report_age if self.stall_ticks else 0)
+
     # ------------------------------------------------------------ catching up
 
     def update_catch_up(self, last: int, now: int) -> None:
@@ -209,8 +236,13 @@ class Progress:
             and now - self.catch_up_started_at < ticks_max
         )
 
-    def view(self, last: int, now: int, ticks_max: int) -> ProgressView:
-        """Return an immutable copy. The arguments are those of `caught_up`."""
+    def keeps_up(self, last: int, now: int, timing: Timing) -> bool:
+        """Return True if the peer is in contact and has caught up, at the voters' disk speed."""
+        ticks_max = timing.contact_timeout + timing.sync_allowance
+        return self.is_in_contact(now, timing) and self.caught_up(last, now, ticks_max)
+
+    def view(self, last: int, now: int, timing: Timing) -> ProgressView:
+        """Return an immutable copy. `last` is the end of the leader's log."""
         return ProgressView(
             member=self.member,
             nonce=self.nonce,
@@ -218,6 +250,7 @@ class Progress:
             next=self.next,
             state=self.state,
             ticks_since_contact=now - self.last_contact_at,
-            stall_ticks=self.stall_ticks,
-            caught_up=self.caught_up(last, now, ticks_max),
+            sync_ticks=self.expected_sync_ticks(now),
+            is_responsive=self.is_responsive(now, timing),
+            caught_up=self.keeps_up(last, now, timing),
         )

@@ -47,6 +47,7 @@ from faunadb.raft.membership import EMPTY_CONFIGURATION, Membership
 from faunadb.raft.messages import APPEND_BYTES_MAX, Message
 from faunadb.raft.progress import Progress
 from faunadb.raft.reads import QueuedRead, ReadQueue
+from faunadb.raft.timing import Timing
 
 NO_MEMBER = MemberId(0)
 PASSIVE_ROLES = frozenset({Role.FOLLOWER, Role.LEARNER})
@@ -56,8 +57,9 @@ CAMPAIGNING_ROLES = frozenset({Role.PRE_CANDIDATE, Role.CANDIDATE})
 class CoreConfig(msgspec.Struct, frozen=True):
     """Timeouts and flow control limits. A tick is 10 ms in production.
 
-    - `election_ticks` is the minimum election timeout. Each timeout is chosen at random between
-      this value and twice this value, by default 500 to 1000 ms.
+    - `election_ticks` is the minimum election timeout. On fast hardware, each timeout is chosen at
+      random between this value and twice this value, by default 500 to 1000 ms. `timing.py` extends
+      it for slow disks and networks.
     - `heartbeat_ticks` is the interval between heartbeats.
     - `peer_lost_ticks` is the maximum delay of a pre-vote after the leader refuses a connection.
     - `append_bytes_max` limits the entry bytes in one append.
@@ -131,7 +133,7 @@ class State:
     - `timeout` is the current election timeout, or 0 if the next tick must choose a new one.
     - `votes` holds the responses in the current pre-vote or election.
     - `yielded_in_term` is the last term in which this member yielded to another pre-candidate.
-    - `stall_ticks` is the age of the oldest pending local fsync.
+    - `timing` holds the measured sync and round-trip times, and derives the timeouts from them.
     - `installing` is the snapshot that is being installed, if any.
     - `reads` holds the reads that wait for a read index.
 
@@ -150,7 +152,7 @@ class State:
     __slots__ = (  # noqa: RUF023 - in the order of `__init__`
         "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
         "role", "now", "contact_at", "timer_reset_at", "timeout", "votes", "yielded_in_term",
-        "stall_ticks", "installing",
+        "timing", "installing",
         "reads", "peers", "term_start_index", "heartbeat_at", "uncommitted_bytes", "transfer_to",
         "transfer_until", "change_token", "read_quorum", "blocks", "_sequence", "_written",
         "_tokens", "_hard_sequence", "_persisted_sequence", "messages", "messages_synced",
@@ -183,7 +185,7 @@ class State:
         self.timeout = 0
         self.votes: dict[MemberId, bool] = {}
         self.yielded_in_term: Term | None = None
-        self.stall_ticks = 0
+        self.timing = Timing(config.election_ticks)
         self.installing: SnapshotMeta | None = None
         self.reads = ReadQueue()
 
@@ -241,14 +243,14 @@ class State:
         return self.log.commit >= self.term_start_index
 
     def lease_holds(self) -> bool:
-        """Return True on the leader, or if the leader was in contact within an election timeout.
+        """Return True on the leader, or if the leader was in contact within the contact timeout.
 
         This is used only to reject votes (dissertation 4.2.3). It must never be used to serve
         reads.
         """
         if self.role is Role.LEADER:
             return True
-        return self.leader != NO_MEMBER and self.now - self.contact_at < self.config.election_ticks
+        return self.leader != NO_MEMBER and self.now - self.contact_at < self.timing.contact_timeout
 
     # ------------------------------------------------------------ effects
 
@@ -281,6 +283,8 @@ class State:
             assert index <= self.log.last.index, "the commit index is beyond the log"
             self.log.commit = index
             self.membership.commit(index)
+            if self.timing.elections and self.log.term_at(index) == self.term:
+                self.timing.elections = 0
 
     def become_follower(self, term: Term, leader: MemberId) -> None:
         """Follow `leader`, which may be `NO_MEMBER`, in `term`.
@@ -293,6 +297,8 @@ class State:
             self._stop_leading()
         if self.leader != leader:
             self.drop_reads()
+        if leader != NO_MEMBER:
+            self.timing.is_electing = False
         self.leader = leader
         self.role = self.passive_role()
         self.votes = {}
@@ -303,6 +309,7 @@ class State:
         assert term >= self.term, "the term must not decrease"
         if term > self.term:
             self.term, self.vote = term, NO_MEMBER
+            self.timing.start_election()
             self.drop_reads()
 
     def restart_timer(self) -> None:
@@ -355,6 +362,7 @@ class State:
         while self._tokens.popleft() != token:
             pass
         self._persisted_sequence = token.sequence
+        self.timing.finish_sync(self.now)
         self.log.finish_write(token.sequence)
         self.joined = self.joined or self.log.synced > 0
 
@@ -468,6 +476,8 @@ class State:
         if term_or_vote_changed:
             self._hard_sequence = self._sequence
         self._written = hard_state
+        if not self._tokens:
+            self.timing.start_sync(self.now)
         self._tokens.append(token)
         self.log.start_write(self._sequence)
         self._new_entries, self._truncate_from = [], None

@@ -7,7 +7,7 @@ notifies both ends of each link, as a broken TCP connection does.
 
 import json
 import random
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -78,12 +78,38 @@ class SeededRandom:
 
 
 class FakeLog:
-    """A write-ahead log whose writes stay pending until `Host.sync`."""
+    """A write-ahead log whose writes stay pending until `Host.sync`.
+
+    With `sync_ticks`, each sync takes that long, and covers only the writes from before its start.
+    """
 
     def __init__(self) -> None:
         self.unsynced: deque[Token] = deque()
         self.stalled = False
         self.sync_age_s = 0.0
+        self.sync_ticks = 0
+        self._syncing: deque[Token] = deque()
+        self._age_ticks = 0
+
+    @property
+    def can_sync(self) -> bool:
+        """Whether `sync` would complete a write."""
+        if self._syncing:
+            return self._age_ticks >= self.sync_ticks and not self.stalled
+        return bool(self.unsynced) and not (self.stalled or self.sync_ticks)
+
+    def tick(self) -> None:
+        """Advance a slow sync, or start the next one."""
+        if self.sync_ticks and not self._syncing:
+            self._syncing, self.unsynced = self.unsynced, deque()
+        self._age_ticks += bool(self._syncing)
+
+    def sync(self) -> Token:
+        """Complete a sync, and return its newest write."""
+        synced = self._syncing or self.unsynced
+        newest, self._age_ticks = synced[-1], 0
+        synced.clear()
+        return newest
 
     def submit(self, write: Write | LogRestart) -> None:
         assert isinstance(write, Write)
@@ -93,7 +119,7 @@ class FakeLog:
         """Do nothing, because no entries are stored."""
 
     def oldest_sync_age_s(self) -> float:
-        return self.sync_age_s
+        return self.sync_age_s + self._age_ticks * TICK_S
 
     def close(self) -> None:
         """Do nothing, because no files are open."""
@@ -229,7 +255,10 @@ class Host:
     def _send(self, to: MemberId, message: Message | tuple[int, bytes]) -> bool:
         if frozenset((self.id, to)) in self.cluster.cut_links:
             return False
-        self.cluster.hosts[to - 1].inbox.append((self.id, message))
+        if self.cluster.delay_ticks:
+            self.cluster.in_transit[self.cluster.delay_ticks].append((self.id, to, message))
+        else:
+            self.cluster.hosts[to - 1].inbox.append((self.id, message))
         return True
 
     # Methods for tests
@@ -269,8 +298,7 @@ class Host:
 
     @property
     def is_busy(self) -> bool:
-        can_sync = bool(self.log.unsynced and not self.log.stalled)
-        return bool(self.inbox) or can_sync or self.member.has_backlog
+        return bool(self.inbox) or self.log.can_sync or self.member.has_backlog
 
     def deliver(self) -> None:
         """Pass all messages in the inbox to the member."""
@@ -282,11 +310,9 @@ class Host:
                 self.member.received(self.cluster.nonce(sender), message)
 
     def sync(self) -> None:
-        """Make all pending log writes durable, unless the log is stalled."""
-        if self.log.unsynced and not self.log.stalled:
-            newest = self.log.unsynced[-1]
-            self.log.unsynced.clear()
-            self.member.persisted(newest)
+        """Make the pending log writes durable, unless the log is stalled or slow."""
+        if self.log.can_sync:
+            self.member.persisted(self.log.sync())
 
 
 class HostDatabase:
@@ -305,9 +331,13 @@ def reraise(error: Exception) -> None:
 
 @dataclass
 class Cluster:
-    """A cluster of `size` voters. Call `elect` before submitting queries."""
+    """A cluster of `size` voters. Call `elect` before submitting queries.
+
+    Each message takes `delay_ticks` to arrive.
+    """
 
     size: int = 1
+    delay_ticks: int = 0
     now_s: float = 0.0
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
@@ -316,6 +346,8 @@ class Cluster:
     )
 
     def __post_init__(self) -> None:
+        # The delayed messages with their senders and receivers, by the ticks that remain.
+        self.in_transit = defaultdict[int, list[tuple[MemberId, MemberId, Any]]](list)
         peers = [Peer(MemberId(n + 1), f"m{n + 1}", self.nonce(n + 1)) for n in range(self.size)]
         configuration = Configuration(voters=tuple(peers), highest_member_id=MemberId(self.size))
         payload = encode_configuration(configuration)
@@ -340,9 +372,18 @@ class Cluster:
     def tick(self, ticks: int = 1) -> None:
         for _ in range(ticks):
             self.now_s += TICK_S
+            self._advance_messages()
             for host in self.hosts:
+                host.log.tick()
                 host.member.tick()
             self.pump()
+
+    def _advance_messages(self) -> None:
+        for sender, to, message in self.in_transit.pop(1, ()):
+            if frozenset((sender, to)) not in self.cut_links:
+                self.hosts[to - 1].inbox.append((sender, message))
+        for remaining in sorted(self.in_transit):
+            self.in_transit[remaining - 1] = self.in_transit.pop(remaining)
 
     def elect(self, *, after: Host | None = None, open_for_clients: bool = True) -> Host:
         """Tick until a member other than `after` leads, enable writes by default, and return it."""

@@ -139,9 +139,10 @@ def format_message(m: Message) -> str:  # noqa: PLR0912 -- one case per message 
                 text = f"AppendResponse rejected {m.index}; hint {format_id(m.hint)}"
         case Heartbeat():
             text = f"Heartbeat commit {m.commit}" + (f"; round {m.round}" if m.round else "")
-            text += f"; disk stalled for {m.stall_ticks} ticks" if m.stall_ticks else ""
+            text += f"; syncs take {m.sync_ticks} ticks" if m.sync_ticks else ""
         case HeartbeatResponse():
             text = f"HeartbeatResponse round {m.round}"
+            text += f"; disk stalled for {m.stall_ticks} ticks" if m.stall_ticks else ""
         case InstallSnapshot():
             text = f"InstallSnapshot at {format_id(m.meta.id)}"
         case ReadRequest():

@@ -18,7 +18,6 @@ from typing import Literal, Protocol
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import decode_payload, transactions_in
-from faunadb.node.cluster.peer_health import is_unresponsive
 from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, EntryKind, Index, MemberId, split_entries
@@ -146,7 +145,7 @@ class DiskAdmission:
         return {peer.id for peer in voters if self._reported.get(peer.id, local) <= local}
 
     def _majority_with(self, local: WriteAdmission) -> int:
-        unresponsive = [view.member for view in self._core.progress() if is_unresponsive(view)]
+        unresponsive = [view.member for view in self._core.progress() if not view.is_responsive]
         reported = self._reported | {self._own_id: local}
         return majority_admission(self._core.configuration.value, reported, unresponsive)
 

@@ -1,17 +1,9 @@
-"""Follower responsiveness, and the choice of a successor for a leadership transfer."""
+"""The choice of a successor for a leadership transfer."""
 
 from collections.abc import Set as AbstractSet
 
 from faunadb.raft.core import Core
 from faunadb.raft.entries import MemberId
-from faunadb.raft.progress import ProgressView
-
-UNRESPONSIVE_TICKS = 50  # the shortest election timeout
-
-
-def is_unresponsive(view: ProgressView) -> bool:
-    """Return whether a follower, or its disk, has not responded for an election timeout."""
-    return max(view.ticks_since_contact, view.stall_ticks) >= UNRESPONSIVE_TICKS
 
 
 def choose_successor(core: Core, excluded: AbstractSet[int]) -> MemberId | None:
@@ -21,7 +13,6 @@ def choose_successor(core: Core, excluded: AbstractSet[int]) -> MemberId | None:
     clock, would otherwise transfer leadership back and forth.
     """
     voters = {peer.id for peer in core.configuration.value.voters} - excluded
-    candidates = [
-        view for view in core.progress() if view.member in voters and not is_unresponsive(view)
-    ]
-    return max(candidates, key=lambda view: view.match).member if candidates else None
+    candidates = [view for view in core.progress() if view.member in voters and view.is_responsive]
+    best = max(candidates, key=lambda view: (view.match, -view.sync_ticks), default=None)
+    return best.member if best else None

@@ -1,6 +1,9 @@
 """Tests that a member syncs state before reporting it, and tests for stalled disks."""
 
+from itertools import combinations_with_replacement
+
 import msgspec
+import pytest
 
 from faunadb.raft.entries import (
     EntryId,
@@ -19,7 +22,6 @@ from faunadb.raft.events import (
     Token,
 )
 from faunadb.raft.messages import (
-    Heartbeat,
     VoteRequest,
     VoteResponse,
 )
@@ -131,17 +133,39 @@ def test_leader_with_stalled_disk_is_replaced() -> None:
     assert core(cluster, leaders[0]).commit == core(cluster, leaders[0]).last.index
 
 
-def test_followers_replace_leader_that_reports_stalled_disk() -> None:
-    """If the leader does not step down, its heartbeats no longer prevent an election."""
-    cluster = cluster_with_leader()
-    stalled_heartbeat = Heartbeat(ONE, Term(2), Index(2), 0, CONFIG.election_ticks)
-    for _ in range(2 * CONFIG.election_ticks):
-        for member in (2, 3):
-            cluster.step(member, Received(stalled_heartbeat, nonce_of(1)))
-            cluster.tick(member, jitter=member / 10)
-        cluster.run_until_idle()
+@pytest.mark.parametrize("voters", [2, 3, 4, 5])
+def test_leader_steps_down_for_its_disk_only_if_a_quorum_is_faster(voters: int) -> None:
+    """Each follower's disk is fast or as slow as the leader's, or the follower is down."""
+    for states in combinations_with_replacement(("fast", "slow", "down"), voters - 1):
+        cluster = cluster_with_leader(voters)
+        for member, state in enumerate(states, 2):
+            if state == "down":
+                cluster.crash(member)
+        if 2 * states.count("down") >= voters:
+            continue  # CheckQuorum deposes this leader.
+        slow = [1, *(member for member, state in enumerate(states, 2) if state == "slow")]
 
-    assert Role.LEADER in {core(cluster, 2).role, core(cluster, 3).role}
+        for tick in range(3 * CONFIG.election_ticks):
+            for member in slow:
+                cluster.step(member, DiskState(10**9, tick))
+            cluster.tick_all()
+            cluster.run_until_idle()
+
+        has_faster_quorum = 2 * states.count("fast") > voters
+        assert has_faster_quorum == (core(cluster, 1).role is Role.FOLLOWER), states
+
+
+def test_candidate_does_not_time_out_while_it_syncs_its_vote() -> None:
+    cluster = Cluster.with_voters(3)
+    cluster.manual_sync.add(1)
+
+    for _ in range(10 * CONFIG.election_ticks):
+        cluster.tick(1)
+        cluster.run_until_idle()
+    cluster.manual_sync.clear()
+    cluster.run_until_idle()
+
+    assert (Role.LEADER, 2) == (core(cluster, 1).role, core(cluster, 1).term)
 
 
 def test_sole_voter_keeps_leading_with_stalled_disk() -> None:
