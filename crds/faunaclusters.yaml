@@ -412,6 +412,15 @@ spec:
                       type: integer
                       minimum: 0
                       maximum: 600000
+                    electionTimeoutMilliseconds:
+                      description: >-
+                        The shortest time without a message from the leader after which a member
+                        starts an election. Members extend it when disks or the network are slow.
+                        A higher value tolerates longer pauses, and delays every failover by as
+                        much. If omitted, it is 500.
+                      type: integer
+                      minimum: 500
+                      maximum: 10000
                     idleTimeout:
                       description: >-
                         The time after which an idle client connection is closed: `1s` to `24h`.

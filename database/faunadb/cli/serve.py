@@ -196,6 +196,14 @@ JWKS_ALLOW_OPTION = click.option(
     help="Longest time that a query may take, whatever timeout its client requests.",
 )
 @click.option(
+    "--election-timeout-ms",
+    type=click.IntRange(500, 10_000),
+    default=Tuning.election_timeout_ms,
+    show_default=True,
+    metavar="MILLISECONDS",
+    help="Shortest time without a leader before an election. Slow hardware extends it.",
+)
+@click.option(
     "--slow-query-ms",
     type=click.IntRange(0, 600_000),
     default=Tuning.slow_query_ms,

@@ -26,7 +26,7 @@ from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.node.driver import MemberDriver
-from faunadb.node.member import Member
+from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
 from faunadb.node.state.applied import AppliedState
@@ -111,7 +111,7 @@ class RunningMember:
         self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)
         member = Member(
             identity=identity,
-            core=Core(CoreConfig(), identity.member_id, identity.nonce, restored),
+            core=Core(_core_config(settings), identity.member_id, identity.nonce, restored),
             state=self.state,
             engine=self.engine,
             workers=self.workers,
@@ -262,6 +262,10 @@ class RunningMember:
     def _worker_state(self) -> tuple[str, int]:
         path: str = getattr(self.directory.engine, "path", "")
         return path, self.state.worker_number
+
+
+def _core_config(settings: MemberSettings) -> CoreConfig:
+    return CoreConfig(election_ticks=round(settings.tuning.election_timeout_ms / 1000 / TICK_S))
 
 
 def _create_engine(

@@ -47,6 +47,7 @@ class Tuning:
 
     query_timeout_s: int = 600
     slow_query_ms: int = 1000  # 0 turns the slow-query log off
+    election_timeout_ms: int = 500  # the minimum
     idle_timeout_s: int = 75
     max_connection_age_s: int | None = None  # None: a client may keep its connection for ever
     shutdown_delay_s: int = 0

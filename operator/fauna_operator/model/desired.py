@@ -127,6 +127,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     log_format: str = "text"
     query_timeout: str | None = None
     slow_query_milliseconds: int | None = None
+    election_timeout_milliseconds: int | None = None
     idle_timeout: str | None = None
     max_connection_age: str | None = None
     shutdown_delay: str = "5s"

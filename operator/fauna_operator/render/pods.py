@@ -204,6 +204,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--log-format": server.log_format,
         **{flag: int(seconds(text)) for flag, text in durations.items() if text},
         "--slow-query-ms": server.slow_query_milliseconds,
+        "--election-timeout-ms": server.election_timeout_milliseconds,
         "--query-cache-entries": server.query_cache_entries,
         "--change-cache-keys": server.change_cache_keys,
         "--jwks-allow": ",".join(server.jwks_allow) or None,

@@ -171,6 +171,7 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("log_format", "json"),
         ("query_timeout_s", 30),
         ("slow_query_ms", 250),
+        ("election_timeout_ms", 2000),
         ("no_console", True),
         ("idle_timeout_s", 600),
         ("max_connection_age_s", 300),
