@@ -214,6 +214,11 @@ class Core:
         return self._s.role is Role.LEADER and self._s.own_term_committed
 
     @property
+    def is_working_leader(self) -> bool:
+        """True on a leader that has applied an entry of its term and can commit, however slowly."""
+        return self._s.role is Role.LEADER and leader.is_working(self._s)
+
+    @property
     def configuration(self) -> ConfigurationEntry:
         """The latest configuration, which may be uncommitted."""
         return self._s.membership.latest

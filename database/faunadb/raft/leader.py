@@ -485,6 +485,16 @@ def _check_active_quorum(s: State, planned: Configuration) -> str:
     return ""
 
 
+def is_working(s: State) -> bool:
+    """Return True if this leader is up to date, and it and a quorum have disks that do not hang."""
+    responsive = {member: 0 for member, p in s.peers.items() if p.is_responsive(s.now, s.timing)}
+    return (
+        s.applied >= s.term_start_index
+        and not s.timing.is_hanging(s.timing.stall, s.timing.sync)
+        and _time_for_quorum(s, responsive | {s.me: 0}) == 0
+    )
+
+
 def _is_active(s: State, member: MemberId) -> bool:
     peer = s.peers.get(member)
     return member == s.me or (peer is not None and peer.is_in_contact(s.now, s.timing))

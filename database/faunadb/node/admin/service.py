@@ -37,7 +37,7 @@ from faunadb.node.admin.models import (
     TransferLeaderRequest,
 )
 from faunadb.node.driver import MemberDriver
-from faunadb.node.member import Member
+from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Outcome, Query
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
@@ -45,7 +45,7 @@ from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 
 CONFIRM_TIMEOUT_S = 1.0  # without a quorum by then, the report omits the configuration
 CHANGE_TIMEOUT_S = 10.0
-TRANSFER_TIMEOUT_S = 2.0
+TRANSFER_TIMEOUT_S = 2.0  # at least; two election timeouts if those are longer
 CLOCK_REPORTS_WAIT_S = 1.5  # every running voter reports its clock within this time
 POLL_S = 0.005
 READY_LAG_ENTRIES_MAX = 1000
@@ -248,8 +248,9 @@ class MemberAdmin:
         node, member = self._require_leader()
         own_id = member.own_id
         node.act(lambda: member.transfer_leadership(MemberId(request.to or 0)))
+        timeout_s = max(TRANSFER_TIMEOUT_S, 2 * member.core.election_timeout_ticks * TICK_S)
         await self._wait_until(
-            lambda: member.core.leader not in {0, own_id}, TRANSFER_TIMEOUT_S, "unavailable"
+            lambda: member.core.leader not in {0, own_id}, timeout_s, "unavailable"
         )
         leader = _member_name(member.core.leader, member.core.configuration.value)
         if leader is None:
@@ -371,6 +372,11 @@ class MemberAdmin:
         return self.node, member
 
     async def _confirm_leadership(self) -> bool:
+        """Return whether a quorum confirms this leader within `CONFIRM_TIMEOUT_S`.
+
+        Slow disks may need longer to commit the pending entries. None of those is acknowledged yet,
+        so a leader that is merely slow counts as confirmed without them.
+        """
         node, member = self._require_leader()
         leadership = member.leadership.leader
         assert leadership is not None
@@ -381,11 +387,13 @@ class MemberAdmin:
             if not confirmed.done():
                 confirmed.set_result(ok)
 
-        node.act(lambda: leadership.read_index.join(on_confirmed))
+        has_quorum = asyncio.Event()
+        node.act(lambda: leadership.read_index.join(on_confirmed, has_quorum.set))
         try:
             return await asyncio.wait_for(confirmed, CONFIRM_TIMEOUT_S)
         except TimeoutError:
-            return False
+            is_same_leader = member.leadership.leader is leadership
+            return has_quorum.is_set() and is_same_leader and member.core.is_working_leader
 
     async def _wait_until(
         self, condition: Callable[[], bool], timeout_s: float, timeout_code: str

@@ -21,6 +21,7 @@ Waiter = Callable[[bool], object]  # called with whether leadership was confirme
 class _Round(msgspec.Struct):
     index: Index  # the last log index that the waiters could see
     waiting: list[Waiter]
+    on_quorum: list[Callable[[], object]]
     confirmed: bool = False
 
 
@@ -29,11 +30,17 @@ class ReadIndexBatcher:
 
     def __init__(self) -> None:
         self._next_round: list[Waiter] = []
+        self._on_quorum: list[Callable[[], object]] = []
         self._rounds: dict[int, _Round] = {}
 
-    def join(self, waiter: Waiter) -> None:
-        """Add a waiter to the round that starts at the end of the current batch."""
+    def join(self, waiter: Waiter, on_quorum: Callable[[], object] | None = None) -> None:
+        """Add a waiter to the round that starts at the end of the current batch.
+
+        `on_quorum` is called as soon as a quorum has confirmed the round, which needs no disk.
+        """
         self._next_round.append(waiter)
+        if on_quorum is not None:
+            self._on_quorum.append(on_quorum)
 
     def has_waiters(self) -> bool:
         """Return whether any waiter needs a new round."""
@@ -41,13 +48,15 @@ class ReadIndexBatcher:
 
     def begin(self, token: int, last: Index) -> None:
         """Start round `token` for the new waiters, which could see the log up to `last`."""
-        self._rounds[token] = _Round(last, self._next_round)
-        self._next_round = []
+        self._rounds[token] = _Round(last, self._next_round, self._on_quorum)
+        self._next_round, self._on_quorum = [], []
 
     def confirmed(self, token: int, applied: Index) -> None:
         """Record that a quorum confirmed the round, and release it if `applied` covers it."""
         if token in self._rounds:
             self._rounds[token].confirmed = True
+            for notify in self._rounds[token].on_quorum:
+                notify()
             self.applied(applied)
 
     def failed(self, token: int) -> None:
@@ -65,7 +74,7 @@ class ReadIndexBatcher:
 
     def resign(self) -> None:
         """Fail all waiters after leadership is lost."""
-        waiting, self._next_round = self._next_round, []
+        waiting, self._next_round, self._on_quorum = self._next_round, [], []
         for round_ in self._rounds.values():
             waiting.extend(round_.waiting)
         self._rounds.clear()

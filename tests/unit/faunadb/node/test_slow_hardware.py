@@ -186,3 +186,26 @@ def test_voters_on_slow_disks_count_as_responsive_and_caught_up(three: Cluster) 
         views = hosts[0].member.core.progress()
         assert [True, True] == [view.is_responsive for view in views]
         assert [True, True] == [view.caught_up for view in views]
+
+
+@pytest.mark.parametrize(
+    ("later_sync_ticks", "is_working"),
+    [((200, 200, 200), True), ((200, FOREVER, FOREVER), False), ((FOREVER, FOREVER, 200), False)],
+)
+def test_slow_leader_is_confirmed_before_its_entries_commit_unless_disks_hang(
+    three: Cluster, later_sync_ticks: tuple[int, ...], *, is_working: bool
+) -> None:
+    """The admin API relies on this, so that the operator does not report a lost quorum."""
+    run_queries(three, slow_down(three, [200] * 3), rounds=1)
+    leader = slow_down(three, later_sync_ticks)[0]
+    ticks = 1 if is_working else 10 * SECONDS
+    leader.submit(query(WRITE))
+    three.tick(ticks)
+    events: list[object] = []
+    assert leader.member.leadership.leader is not None
+
+    leader.member.leadership.leader.read_index.join(events.append, lambda: events.append("quorum"))
+    three.tick(SECONDS)
+
+    assert ["quorum"] == events
+    assert is_working == leader.member.core.is_working_leader
