@@ -184,7 +184,7 @@ class Core:
     @property
     def election_timeout_ticks(self) -> int:
         """The time that this member currently allows for an election, without the random part."""
-        return self._s.timing.backoff_timeout + self._s.timing.sync_allowance
+        return self._s.timing.election_timeout
 
     @property
     def last(self) -> EntryId:

@@ -23,13 +23,14 @@ from faunadb.raft.quorum import Tally, joint_tally
 from faunadb.raft.state import NO_MEMBER, State
 
 
-def may_campaign(s: State) -> bool:
+def may_campaign(s: State, *, forced: bool = False) -> bool:
     """Return True if this member is a voter with a log and a responsive disk.
 
     A member that is installing a snapshot or has a large apply backlog does not campaign, because a
     leader serves queries from its applied state. A member in a long sync waits for the end of it,
     as its own vote would have to. That favors the faster disks, and does not block an election
-    among slow ones, because a member without a leader receives no further entries.
+    among slow ones, because a member without a leader receives no further entries. The target of a
+    transfer (`forced`) is already chosen, and declines only if its disk hangs.
     """
     return (
         s.membership.may_lead(s.me)
@@ -38,7 +39,7 @@ def may_campaign(s: State) -> bool:
         and s.log.last.index > 0
         and s.installing is None
         and not s.log.is_far_behind
-        and s.timing.stall < s.timing.minimum
+        and (not s.timing.own_disk_hangs if forced else s.timing.stall < s.timing.minimum)
     )
 
 
@@ -80,9 +81,16 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
       first request while it was still in contact with the leader, and it cannot win itself.
     - If the logs are equal, the member with the higher ID yields, which prevents a split vote. It
       yields only once per term, because the sender may be unable to reach a majority.
+
+    A member whose disk hangs could not sync its vote, so it grants no pre-vote.
     """
+    timing = s.timing
     granted = s.joined and m.term >= s.term and m.last >= s.log.last and not s.lease_holds()
-    s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted, s.timing.sync))
+    granted = granted and not timing.own_disk_hangs
+    if granted:
+        timing.defer_campaign(s.term, s.now)
+    sync = max(timing.sync, timing.stall) if granted else 0
+    s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted, sync))
     if s.role is not Role.PRE_CANDIDATE:
         return
     if m.last < s.log.last:

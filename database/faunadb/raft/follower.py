@@ -34,7 +34,7 @@ def tick(s: State, random: float) -> None:
         s.restart_timer()  # The election cannot proceed until the vote is synced and sent.
     if s.timeout == 0:
         s.timeout = _random_timeout(s, random)
-    if s.now - s.timer_reset_at >= s.timeout:
+    if s.now >= max(s.timer_reset_at + s.timeout, s.timing.deferred_until):
         s.timing.is_electing = False
         if election.may_campaign(s):
             election.pre_campaign(s)
@@ -77,6 +77,7 @@ def _follow(s: State, leader: MemberId) -> None:
         _check_sole_leader(s, leader)
         s.become_follower(s.term, leader)
     s.contact_at = s.timer_reset_at = s.now
+    s.timing.deferred_until = 0
 
 
 def on_heartbeat(s: State, m: Heartbeat) -> None:
@@ -225,5 +226,5 @@ def on_read_response(s: State, m: ReadResponse) -> None:
 def on_timeout_now(s: State, m: TimeoutNow) -> None:
     """Campaign immediately, without a pre-vote, as the target of a leadership transfer."""
     del m
-    if election.may_campaign(s):
+    if election.may_campaign(s, forced=True):
         election.campaign(s, forced=True)

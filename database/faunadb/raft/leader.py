@@ -71,7 +71,7 @@ def tick(s: State) -> None:
         return
     s.heartbeat_at = s.now
     _update_timing(s)
-    if s.now - _last_quorum_contact(s) > s.timing.backoff_timeout:
+    if s.now - _last_quorum_contact(s) > s.timing.quorum_timeout:
         s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
     if s.transfer_to != NO_MEMBER:
@@ -490,7 +490,7 @@ def is_working(s: State) -> bool:
     responsive = {member: 0 for member, p in s.peers.items() if p.is_responsive(s.now, s.timing)}
     return (
         s.applied >= s.term_start_index
-        and not s.timing.is_hanging(s.timing.stall, s.timing.sync)
+        and not s.timing.own_disk_hangs
         and _time_for_quorum(s, responsive | {s.me: 0}) == 0
     )
 

@@ -57,8 +57,8 @@ class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 class PreVoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     """The response to the pre-vote that was requested in `request_term`.
 
-    If `term` is higher than the pre-candidate's own, the pre-candidate adopts it. `sync_ticks` is
-    the sender's recent sync time, for which its vote will have to wait.
+    If `term` is higher than the pre-candidate's own, the pre-candidate adopts it. If `granted`,
+    `sync_ticks` is the sender's recent sync time, for which its vote will have to wait.
     """
 
     sender: _Sender

@@ -34,12 +34,15 @@ class Timing:
     - `elections` counts the terms that began since this member's term last committed an entry.
     - `is_electing` is True from the start of a term until its leader is known or its election has
       timed out.
+    - `deferred_until` is the tick before which this member starts no pre-vote.
     """
 
     def __init__(self, minimum: int) -> None:
         self.minimum = minimum
         self.stall = self.sync = self.peer_sync = self.round_trip = self.elections = 0
         self.is_electing = False
+        self.deferred_until = 0
+        self._deferred_in_term: int | None = None
         self._sync_started_at = 0
         self._syncs: deque[tuple[int, int]] = deque(maxlen=SYNC_SAMPLES_MAX)  # (end, duration)
 
@@ -67,6 +70,14 @@ class Timing:
         self.elections += 1
         self.is_electing = True
 
+    def defer_campaign(self, term: int, now: int) -> None:
+        """Give a pre-candidate the time to sync its own vote, before which it cannot request any.
+
+        This happens only once per term, because the pre-candidate may be unable to win.
+        """
+        if term != self._deferred_in_term:
+            self._deferred_in_term, self.deferred_until = term, now + self.sync_allowance
+
     # ------------------------------------------------------------ timeouts
 
     @property
@@ -88,6 +99,16 @@ class Timing:
         """The additional time for a step that waits for the disks of the voters."""
         return self.allowance_for(max(self.sync, self.peer_sync))
 
+    @property
+    def election_timeout(self) -> int:
+        """The shortest time for which a member waits for the result of an election."""
+        return self.backoff_timeout + self.sync_allowance
+
+    @property
+    def quorum_timeout(self) -> int:
+        """The time for which a leader waits for a quorum. It is longer before the first commit."""
+        return self.election_timeout if self.elections else self.contact_timeout
+
     def allowance_for(self, sync: int) -> int:
         """Return the additional time for a step that waits for a disk with the sync time `sync`."""
         return self._capped(SYNCS_PER_TIMEOUT * sync)
@@ -95,14 +116,18 @@ class Timing:
     def random_timeout(self, random: float) -> int:
         """Return the time until the next pre-vote. `random` is in [0, 1)."""
         if self.is_electing:
-            return self.sync_allowance + int((1 + random) * self.backoff_timeout)
+            return self.election_timeout + int(random * self.backoff_timeout)
         return self.contact_timeout + int(random * self.contact_timeout)
 
     # ------------------------------------------------------------ disks
 
+    @property
+    def own_disk_hangs(self) -> bool:
+        return self.is_hanging(self.stall, self.sync)
+
     def is_hanging(self, stall: int, sync: int) -> bool:
         """Return True if a sync of age `stall` is overdue on a disk with the sync time `sync`."""
-        return stall >= self.minimum + self.allowance_for(sync)
+        return stall >= self.minimum + self._capped(SLOWER_FACTOR * sync)
 
     def is_slower_than(self, sync: int) -> bool:
         """Return True if the pending local sync is long, and much longer than `sync`."""

@@ -5,6 +5,7 @@ from itertools import product
 
 import pytest
 
+from faunadb.raft.events import Role
 from faunadb.raft.state import CoreConfig
 from support.node import Cluster, Host
 from support.node.cluster import query
@@ -122,6 +123,19 @@ def test_dead_leader_is_replaced_in_one_election_on_slow_disks(
 
     ticks_until_write(three, hosts[1], 4 * MINIMUM + 6 * max(sync_ticks))
     assert before + 1 == term(three)
+
+
+def test_members_wait_for_a_candidate_that_syncs_its_vote() -> None:
+    """Among five members, the other three could grant each other the pre-vote meanwhile."""
+    cluster = Cluster(5)
+    cluster.elect().data('Collection.create({name: "A"})')
+    hosts = slow_down(cluster, [200] * 5)
+    ticks_until_write(cluster, hosts[0], 5 * SECONDS)
+    cluster.isolate(hosts[0])
+
+    cluster.tick(2 * MINIMUM + 150)
+
+    assert 1 == [host.member.core.role for host in hosts].count(Role.CANDIDATE)
 
 
 @pytest.mark.parametrize("was_slow", [False, True])

@@ -168,6 +168,19 @@ def test_candidate_does_not_time_out_while_it_syncs_its_vote() -> None:
     assert (Role.LEADER, 2) == (core(cluster, 1).role, core(cluster, 1).term)
 
 
+def test_member_whose_disk_hangs_grants_no_pre_vote() -> None:
+    """Otherwise it lets a second candidate split the votes of the members that can sync."""
+    cluster = Cluster.with_voters(3)
+    cluster.crash(3)
+    cluster.step(2, DiskState(10**9, CONFIG.election_ticks))
+
+    for _ in range(3 * CONFIG.election_ticks):
+        cluster.tick(1)
+        cluster.run_until_idle()
+
+    assert 1 == core(cluster, 1).term
+
+
 def test_sole_voter_keeps_leading_with_stalled_disk() -> None:
     cluster = Cluster()
     cluster.bootstrap()

@@ -47,6 +47,15 @@ def test_slow_disk_extends_only_the_wait_for_an_election() -> None:
     assert MINIMUM + 600 == timing.random_timeout(0.0)
 
 
+def test_campaign_is_deferred_once_per_term_and_only_on_slow_disks() -> None:
+    fast, slow = timing_after([0]), timing_after([200])
+    for now in (1000, 1500):
+        fast.defer_campaign(7, now)
+        slow.defer_campaign(7, now)
+
+    assert (1000, 1600) == (fast.deferred_until, slow.deferred_until)
+
+
 def test_timeouts_are_capped() -> None:
     timing = timing_after([10**6])
     timing.round_trip = 2**62
