@@ -33,6 +33,7 @@ SCHEMA_CHANGES = (
     'Collection.create({ name: "Other", indexes: { byX: { terms: [{ field: ".x" }] } } })',
     'Collection.byName("Other")?.delete()',
 )
+HANG_US = 3600 * US_PER_S
 SHORT_RESTART_US = 20 * US_PER_MS
 # Far beyond the step that cluster time takes at once. If all machines reboot meanwhile, the cluster
 # follows the leap, so it must stay within the window of the clients' request IDs.
@@ -410,6 +411,48 @@ class FaultInjector:
         if len(voters) > 3:
             return ChangeOp.REMOVE, voters[self._scheduler.rng.randrange(len(voters))]
         return ChangeOp.REMOVE, None
+
+
+class SlowHardware:
+    """Lasting slow disks and long delays, from construction until `stop`.
+
+    `progress_s` is the bound of the progress invariant. It allows for a few elections, each of
+    which needs several syncs and round trips.
+    """
+
+    def __init__(
+        self, scheduler: Scheduler, options: Options, network: Network, hosts: list[Host]
+    ) -> None:
+        self._scheduler, self._network, self._hosts = scheduler, network, hosts
+        self.failed: Host | None = None
+        self.progress_s = 10 + (30 * options.slow_sync_ms + 60 * options.slow_link_ms) / 1000
+        if options.slow_sync_ms:
+            count = min(len(hosts), scheduler.rng.randint(1, len(hosts) + 1))
+            for host in scheduler.rng.sample(hosts, count):
+                host.extra_sync_us = int(options.slow_sync_ms * US_PER_MS)
+                scheduler.record_fault("lasting slow disk", f"m{host.id} {host.extra_sync_us} us")
+        if options.slow_link_ms:
+            network.set_extra_latency(int(options.slow_link_ms * US_PER_MS))
+            scheduler.record_fault("long delays", f"{options.slow_link_ms:.0f} ms")
+
+    def fail(self, leader: Host) -> None:
+        """Kill the leader, or make its disk hang, until `stop`."""
+        self.failed = leader
+        if self._scheduler.occurs(0.5):
+            self._scheduler.record_fault("slow cluster: leader dies", f"m{leader.id}")
+            leader.destroy()
+        else:
+            self._scheduler.record_fault("slow cluster: disk hangs", f"m{leader.id}")
+            leader.extra_sync_us = HANG_US
+
+    def stop(self) -> None:
+        """Restore the usual speeds, and restart the member that failed."""
+        self._network.set_extra_latency(0)
+        for host in self._hosts:
+            host.extra_sync_us = 0
+        if self.failed is not None:
+            self.failed.destroy()
+            self.failed.revive()
 
 
 def _is_replaced(member: MemberId, known: Iterable[Configuration]) -> bool:

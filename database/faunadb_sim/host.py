@@ -277,6 +277,7 @@ class Host:
         self.paused_until_us = 0
         self.stalled_until_us = 0
         self.slow_until_us = 0
+        self.extra_sync_us = 0  # a lasting slowdown of every sync
         self.is_lost = False  # the member must be replaced
         self.is_destroyed = False
         self._floor_us = 0
@@ -609,7 +610,7 @@ class Host:
         typical_us = self.options.disk_ms * US_PER_MS
         slow = self.slow_until_us > self.scheduler.now_us
         latency_us = self.scheduler.uniform_us(typical_us / 2, typical_us * 2) * (20 if slow else 1)
-        return max(latency_us, self.stalled_until_us - self.scheduler.now_us)
+        return max(latency_us + self.extra_sync_us, self.stalled_until_us - self.scheduler.now_us)
 
     def _sync_state(self) -> None:
         """Sync the state periodically and invalidate it on an error, as the flusher does."""

@@ -62,8 +62,7 @@ class Network:
         self.members: dict[MemberId, Inbox] = {}
         self.partitioned: set[tuple[MemberId, MemberId]] = set()
         self.is_reliable = True
-        typical_us = options.latency_ms * US_PER_MS
-        self._fastest_us, self._slowest_us = typical_us / 2, typical_us * 1.5
+        self.set_extra_latency(0)
         self._links: dict[tuple[MemberId, MemberId], _Link] = {}
         self._dialed: dict[MemberId, frozenset[MemberId]] = {}  # the peers that each member dials
 
@@ -132,6 +131,11 @@ class Network:
         self.limit_bandwidth(member, bytes_per_s)
         for_us = scheduler.uniform_us(500 * US_PER_MS, 3 * US_PER_S)
         scheduler.after(for_us, "widen", lambda: self.limit_bandwidth(member, 0))
+
+    def set_extra_latency(self, extra_us: int) -> None:
+        """Make every message that is sent from now on take `extra_us` longer than usual."""
+        typical_us = self._options.latency_ms * US_PER_MS
+        self._fastest_us, self._slowest_us = extra_us + typical_us / 2, extra_us + typical_us * 1.5
 
     def clog(self, sender: MemberId, to: MemberId, for_us: int) -> None:
         """Hold back the messages sent from now on until `for_us` has elapsed."""

@@ -72,6 +72,10 @@ class Options(msgspec.Struct, frozen=True):
     quorum_first: bool  # after fault injection, a minority stays down until a write succeeds
     disaster: str  # "", "recover", "restore" or "lose": see `run.py`
 
+    # The final phase of lasting slowness, which is skipped if both times are 0.
+    slow_sync_ms: float  # of a random subset of the disks
+    slow_link_ms: float  # added to the latency of every link
+
     def feature_level_at(self, now_us: int) -> int:
         """Return the feature level of a process that starts at `now_us`."""
         return FEATURE_LEVEL + (int(now_us / 1_000_000 / self.release_s) if self.release_s else 0)
@@ -129,6 +133,8 @@ def generate_options(seed: int) -> Options:
         compactions=maybe(0.5, 0.5, 3.0),
         burst_ms=rng.choice([0, 0, 10, 40]),
         narrow_links=maybe(0.3, 0.3, 1.0),
+        slow_sync_ms=maybe(0.2, 300, 2000),
+        slow_link_ms=maybe(0.15, 50, 400),
     )
     if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
         return msgspec.structs.replace(options, clients=8, without_request_id=0.7)

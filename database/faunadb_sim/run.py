@@ -7,6 +7,9 @@
                 while the other voters stay down.
     disaster    in some seeds, a majority is lost permanently, the cluster is rebuilt, and faults
                 and recovery are repeated
+    slowness    in some seeds, disks or links become slow, and then the leader fails. Progress:
+                while a majority is connected and its disks complete their syncs, each write must
+                commit within a bound. Recovery follows.
 
 There are three kinds of disaster:
 
@@ -33,7 +36,7 @@ from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history
 from faunadb_sim.clients import REGISTERS, SETUP, UNIQUE_PERIOD_US, Client, make_query
-from faunadb_sim.faults import FaultInjector
+from faunadb_sim.faults import FaultInjector, SlowHardware
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
 from faunadb_sim.invariants import InvariantChecker, check_times
@@ -46,6 +49,7 @@ from faunadb_sim.transcript import Transcript
 
 BOOTSTRAP_S = 10.0  # bootstrap usually takes one or two seconds
 RECOVERY_S = 30.0
+PROGRESS_WRITES = 3  # in turn, before and after the leader fails
 POLL_US = 50 * US_PER_MS
 LAST_WRITE = 'Register.byId("0")!.update({ last: true }).last'
 
@@ -53,6 +57,23 @@ LAST_WRITE = 'Register.byId("0")!.update({ last: true }).last'
 def _raise_internal_error(error: Exception) -> None:
     """End the run on an internal error. Failing only the query would hide the bug."""
     raise error
+
+
+def _check_progress(scheduler: Scheduler, hosts: list[Host], within_s: float) -> None:
+    """Require that a write through one of `hosts` commits in time. A failed attempt is repeated."""
+    end_us = scheduler.now_us + int(within_s * US_PER_S)
+    query = make_query(LAST_WRITE, {}, timeout_ms=int(within_s * 1000))
+    while scheduler.now_us < end_us:
+        host = scheduler.rng.choice([host for host in hosts if host.is_up])
+        outcomes, generation = list[Outcome](), host.generation
+        host.do(partial(host.member.submit, query, outcomes.append))
+        scheduler.run(scheduler.now_us + POLL_US)
+        while not outcomes and host.generation == generation and scheduler.now_us < end_us:
+            scheduler.run(scheduler.now_us + POLL_US)
+        if outcomes and isinstance(outcomes[0], QueryResponse) and outcomes[0].http_status == 200:
+            scheduler.coverage["write on slow hardware"] += 1
+            return
+    raise Violation(f"no progress: a connected majority committed no write in {within_s:.1f} s")
 
 
 class Result(msgspec.Struct, frozen=True):
@@ -110,6 +131,9 @@ class Simulation:
             if self.options.disaster:
                 self._inject_faults()
                 self._recover()
+            if self.options.slow_sync_ms or self.options.slow_link_ms:
+                self._run_on_slow_hardware()
+                self._recover()
             self._check_results()
         except Exception as error:  # a crash in the product must also be reported with its seed
             frame = traceback.extract_tb(error.__traceback__)[-1]
@@ -143,6 +167,14 @@ class Simulation:
 
     def _inject_faults(self) -> None:
         self.scheduler.record("=== fault injection")
+        self._start_clients()
+        self._faults = FaultInjector(
+            self.scheduler, self.options, self.network, self.hosts, self.add
+        )
+        self._faults.start()
+        self.scheduler.run(self.scheduler.now_us + int(self.options.fault_phase_s * US_PER_S))
+
+    def _start_clients(self) -> None:
         for _ in range(self.options.clients):
             self._clients.append(
                 Client(
@@ -154,11 +186,24 @@ class Simulation:
                     on_response=self._on_response,
                 )
             )
-        self._faults = FaultInjector(
-            self.scheduler, self.options, self.network, self.hosts, self.add
-        )
-        self._faults.start()
-        self.scheduler.run(self.scheduler.now_us + int(self.options.fault_phase_s * US_PER_S))
+
+    def _run_on_slow_hardware(self) -> None:
+        self.scheduler.record("=== slowness")
+        leader = self._leader()
+        assert leader is not None
+        voters = [self.hosts[peer.id] for peer in leader.member.core.configuration.value.voters]
+        self._start_clients()
+        slow = SlowHardware(self.scheduler, self.options, self.network, voters)
+        for _ in range(PROGRESS_WRITES):
+            _check_progress(self.scheduler, voters, slow.progress_s)
+        leader = self._leader()
+        is_intact = all(host.is_up and not host.is_corrupted for host in voters)
+        if leader is not None and len(voters) > 2 and is_intact:
+            slow.fail(leader)
+            others = [host for host in voters if host is not leader]
+            for _ in range(PROGRESS_WRITES):
+                _check_progress(self.scheduler, others, slow.progress_s)
+        slow.stop()
 
     def _recover(self) -> None:
         self.scheduler.record("=== recovery")

@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from faunadb.raft.timing import Timing
 from faunadb_sim.options import LINK_MESSAGES_MAX, Options, generate_options
 from faunadb_sim.run import Simulation
 from faunadb_sim.transcript import Transcript
@@ -87,6 +88,27 @@ def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
     assert "" == result.violation
     assert {"clog", "full link", "stays down"} == set(result.faults)
     assert 1 == result.coverage["write by a bare quorum"]
+
+
+def test_writes_make_progress_on_slow_hardware_before_and_after_the_leader_fails() -> None:
+    options = msgspec.structs.replace(
+        fault_free_options(), fault_phase_s=0.1, slow_sync_ms=700, slow_link_ms=150
+    )
+    result = Simulation(1, options=options).run()
+
+    assert "" == result.violation
+    assert {"lasting slow disk", "long delays"} < set(result.faults)
+    assert 6 == result.coverage["write on slow hardware"]
+
+
+def test_lack_of_progress_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A leader that always steps down for its slow disk never commits."""
+    monkeypatch.setattr(Timing, "is_slower_than", lambda self, _: self.stall >= self.minimum)
+    options = msgspec.structs.replace(
+        fault_free_options(), voters=1, fault_phase_s=0.1, slow_sync_ms=700
+    )
+
+    assert "no progress" in Simulation(1, options=options).run().violation
 
 
 @pytest.mark.parametrize("disaster", ["recover", "restore", "lose"])
