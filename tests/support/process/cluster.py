@@ -90,6 +90,7 @@ class MemberAddress:
     client_port: int
     admin_port: int
     peer_port: int
+    peer_listen: str = ""  # if set, the member listens here, and a relay must serve `peer_port`
 
     @property
     def url_host(self) -> str:
@@ -436,7 +437,7 @@ def serve_arguments(folder: Path, cluster_id: str, address: MemberAddress) -> li
         "--root-secret-file": folder / "root-secret",
         "--api-listen": f"{address.url_host}:{address.client_port}",
         "--admin-listen": f"{address.url_host}:{address.admin_port}",
-        "--peer-listen": address.name,
+        "--peer-listen": address.peer_listen or address.name,
     }
     return ["serve", *(str(arg) for pair in options.items() for arg in pair)]
 
