@@ -310,8 +310,8 @@ MUTATIONS = (
     Mutation(
         name="sole voter restarts its election while its vote is being synced",
         file="raft/follower.py",
-        old="if sole and s.role is not Role.CANDIDATE:",
-        new="if sole:",
+        old="if s.timing.is_electing and not s.durable:",
+        new="if s.timing.is_electing and not s.durable and len(s.membership.voters) > 1:",
         test=f"{TESTS}/test_elections.py::test_sole_voter_with_slow_disk_is_elected",
     ),
     Mutation(

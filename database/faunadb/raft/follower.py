@@ -48,8 +48,7 @@ def tick(s: State, random: float) -> None:
 
 def _random_timeout(s: State, random: float) -> int:
     """Return the time until the next pre-vote, which is one tick for a sole voter."""
-    sole = s.membership.voters == {s.me} and not s.membership.outgoing
-    if sole and s.role is not Role.CANDIDATE:
+    if s.membership.voters == {s.me} and not s.membership.outgoing:
         return 1
     return s.timing.random_timeout(random)
 
