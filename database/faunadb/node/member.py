@@ -197,7 +197,7 @@ class Member:
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
-            self._effects.step(DiskState(free_bytes=1 << 62, stall_ticks=stall_ticks))
+            self._effects.step(DiskState(stall_ticks=stall_ticks))
         self._effects.step(Tick(self._random.random()))
         self.coordinator.tick(self._ticks)
         if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:

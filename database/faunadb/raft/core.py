@@ -10,8 +10,8 @@ Suggested reading order:
 4. `state`, `log`, `progress`, `membership`, `reads` and `quorum` contain its data structures.
 5. `timing` derives the timeouts from the measured speed of the disks and the network.
 
-Invariants: the core has no clock, randomness or I/O, and raises only assertion errors. Time arrives
-as `Tick` events, which also carry a random number.
+Invariants: the core has no clock, randomness or I/O, and raises only assertion errors and
+`Corrupt`. Time arrives as `Tick` events, which also carry a random number.
 
 Note: the caller must perform the effects of an `Update` in field order before the next `step`. It
 may pass the write to another thread, but must report `Persisted` only after the fsync.
@@ -352,7 +352,6 @@ def _on_rare_event(
             if s.role is Role.LEADER:
                 leader.request_transfer(s, event.to)
         case DiskState():
-            # Only the stall matters here. The caller handles free space (safety rule 21).
             s.timing.stall = event.stall_ticks
             if s.role is Role.LEADER:
                 leader.disk_stalled(s)

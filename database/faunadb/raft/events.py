@@ -171,13 +171,11 @@ class TransferRequested(msgspec.Struct, frozen=True, gc=False):
 class DiskState(msgspec.Struct, frozen=True, gc=False):
     """A report on the health of the local disk.
 
-    - `free_bytes` is ignored by the core. Admission control is up to the caller (safety rule 21).
     - `stall_ticks` is the age of the oldest pending fsync. Report it at least once per heartbeat
       interval during a slow fsync, and report 0 afterwards. A member whose disk has stalled for the
       minimum election timeout does not campaign. It steps down if a quorum has much faster disks.
     """
 
-    free_bytes: int
     stall_ticks: int
 
 

@@ -206,7 +206,7 @@ class Chaos:
     def disk_state(self) -> None:
         if member := self._random_member():
             stall = self.rng.choice([0, 0, 5, 50])
-            self.cluster.step(member.id, DiskState(10**9, stall))
+            self.cluster.step(member.id, DiskState(stall))
 
     # ------------------------------------------------------------ checks
 
@@ -229,7 +229,7 @@ class Chaos:
         for member in cluster.members.values():
             if not member.up:
                 cluster.restart(member.id)
-            cluster.step(member.id, DiskState(10**9, 0))
+            cluster.step(member.id, DiskState(0))
             cluster.read_logs(member.id)
         for _ in range(40 * cluster.config.election_ticks):
             for member in cluster.members.values():

@@ -350,7 +350,7 @@ class TranscriptCluster(Cluster):
         self.step(int(member), TransferRequested(MemberId(int(to))))
 
     def do_stall(self, member: str, ticks: str) -> None:
-        self.step(int(member), DiskState(10**9, int(ticks)))
+        self.step(int(member), DiskState(int(ticks)))
 
     def do_peer_lost(self, member: str, lost: str) -> None:
         self.step(int(member), PeerLost(MemberId(int(lost)), 0.5))

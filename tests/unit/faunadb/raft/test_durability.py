@@ -121,7 +121,7 @@ def test_leader_with_stalled_disk_is_replaced() -> None:
     cluster.step(1, Proposed([b"x"]))
 
     for tick in range(2 * CONFIG.election_ticks):
-        cluster.step(1, DiskState(10**9, tick))
+        cluster.step(1, DiskState(tick))
         cluster.tick_all()
         cluster.run_until_idle()
 
@@ -147,7 +147,7 @@ def test_leader_steps_down_for_its_disk_only_if_a_quorum_is_faster(voters: int) 
 
         for tick in range(3 * CONFIG.election_ticks):
             for member in slow:
-                cluster.step(member, DiskState(10**9, tick))
+                cluster.step(member, DiskState(tick))
             cluster.tick_all()
             cluster.run_until_idle()
 
@@ -172,7 +172,7 @@ def test_member_whose_disk_hangs_grants_no_pre_vote() -> None:
     """Otherwise it lets a second candidate split the votes of the members that can sync."""
     cluster = Cluster.with_voters(3)
     cluster.crash(3)
-    cluster.step(2, DiskState(10**9, CONFIG.election_ticks))
+    cluster.step(2, DiskState(CONFIG.election_ticks))
 
     for _ in range(3 * CONFIG.election_ticks):
         cluster.tick(1)
@@ -187,6 +187,6 @@ def test_sole_voter_keeps_leading_with_stalled_disk() -> None:
     cluster.tick(1)
     cluster.run_until_idle()
 
-    cluster.step(1, DiskState(10**9, 1000))
+    cluster.step(1, DiskState(1000))
 
     assert core(cluster, 1).role is Role.LEADER

@@ -48,7 +48,7 @@ def test_transfer_waits_until_target_has_caught_up() -> None:
 def test_transfer_skips_stalled_and_unresponsive_voters() -> None:
     cluster = cluster_with_leader(5)
     cluster.isolate(2)
-    cluster.step(3, DiskState(10**9, 99))
+    cluster.step(3, DiskState(99))
     for _ in range(CONFIG.election_ticks):
         cluster.tick(1)
         cluster.run_until_idle()
