@@ -134,8 +134,17 @@ def test_damaged_key_never_misplaces_a_write(state: State, value: bytes | None) 
         assert {key: expected.get(key) for key in found} == found, damage
 
 
-@pytest.mark.parametrize("flips", [100, pytest.param(10_000, marks=pytest.mark.extended)])
-@pytest.mark.parametrize("target", Target)
+@pytest.mark.parametrize(
+    ("target", "flips"),
+    [
+        *((target, 100) for target in Target),
+        *(
+            pytest.param(target, 10_000, marks=pytest.mark.extended)
+            for target in Target
+            if target is not Target.NODE_HEADERS  # see the limit in safety rule 18
+        ),
+    ],
+)
 def test_flipped_bits_are_detected(target: Target, flips: int) -> None:
     """A crash counts as detected, because the next start rebuilds the state."""
     run = subprocess.run(

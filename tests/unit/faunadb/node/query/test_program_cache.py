@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from faunadb.cache import SPARED_MAX
 from faunadb.errors import InvalidRequest, OutcomeUnknown
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
@@ -34,16 +35,17 @@ def test_second_prepare_of_same_request_is_cached(programs: ProgramCache) -> Non
 
 
 def test_prepared_query_cache_is_bounded(programs: ProgramCache) -> None:
-    """All reads of a batch wait for their read point. The oldest are evicted beyond the limit."""
+    """All reads of a batch wait for their read point. Beyond the limit, an old one is evicted."""
     queries = [Query(b'{"query":"%d"}' % n) for n in range(PREPARED_KEPT_MAX + 1)]
     first = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in queries]
 
-    again = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in queries[1:]]
-    assert all(a is b for a, b in zip(first[1:], again, strict=True))
+    again = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in reversed(queries)]
+    kept = [a is b for a, b in zip(first, reversed(again), strict=True)]
+    assert 1 == kept.count(False)
+    assert kept.index(False) <= SPARED_MAX
     assert first[-1] is not programs.prepare(queries[-1], EMPTY_SCHEMA, ON_LOOP), (
         "cached for one lookup"
     )
-    assert first[0] is not programs.prepare(queries[0], EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_different_schema_or_format_misses_cache(programs: ProgramCache) -> None:
