@@ -13,6 +13,7 @@ from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response
 from faunadb.api.transport import http2
 from faunadb.api.transport.server_state import ServerState
+from faunadb.node.requests import Caller
 
 PING = [(":method", "GET"), (":path", "/ping"), (":scheme", "http"), (":authority", "x")]
 LIMITS = Limits(requests_per_connection_max=2)
@@ -23,7 +24,8 @@ class Connection:
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         fake: Any = self
-        routes = Mock(handle=self.handle, gate=Mock(pending=0), tenant=lambda *_: ())
+        gate = Mock(pending=0, recognize=lambda _: Caller())
+        routes = Mock(handle=self.handle, gate=gate, tenant=lambda *_: ())
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.writes: list[bytes] = []
         self.state = ServerState(routes, limits, lambda: self.now_s)
