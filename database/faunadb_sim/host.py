@@ -29,9 +29,10 @@ from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.member import TICK_S, Member
+from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.ticker import Ticker
 from faunadb.ports import CURSOR_KEY_BYTES, Identity
 from faunadb.raft.core import Core, force_new_cluster, restore
 from faunadb.raft.entries import (
@@ -72,7 +73,6 @@ from faunadb_sim.workers import SimWorkers
 
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
-TICK_US = int(TICK_S * US_PER_S)
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
 SYNC_EVERY_US = 3 * US_PER_S
@@ -189,6 +189,27 @@ class Process:
             random=SimRandom(scheduler),
             saved_time=host.saved_time(),
         )
+        self._ticker = Ticker(self.member, scheduler.now_us / US_PER_S)
+        self._deadline_us = 0  # of the timer that is set
+
+    def set_timer(self) -> None:
+        """Schedule a wake-up for the member's next deadline, in place of the previous one."""
+        host, deadline_us = self._host, round(self._ticker.deadline_s * US_PER_S)
+
+        def wake() -> None:
+            if self._deadline_us == deadline_us:
+                host.act(self.catch_up)
+
+        if self._deadline_us != deadline_us:
+            self._deadline_us = deadline_us
+            host.later(max(0, deadline_us - host.scheduler.now_us), host.tick_label, wake)
+
+    def catch_up(self) -> None:
+        """On a leader, check cluster time against the true time. Then deliver the elapsed ticks."""
+        host, now_us = self._host, self._host.scheduler.now_us
+        if self.knows_time and (leader := self.member.leadership.leader) is not None:
+            host.checker.check_time(host.id, leader.time_us - EPOCH_US - now_us)
+        self._ticker.catch_up(now_us / US_PER_S)
 
     def _open_state(self, process: bytes) -> ObservedState:
         host = self._host
@@ -284,8 +305,8 @@ class Host:
         self._saved_time: tuple[SteadyTime, int] | None = None  # the CLOCK file, with its uptime
         self._version: int | None = None  # feature level of the most recent process
         self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
-        self._is_batch_open = False
-        self._tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
+        self._is_batch_open = self._is_flushing = False
+        self.tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
         self._delayed_label = f"m{member_id} delayed"
         self.identity = self._create_empty_directory()
 
@@ -407,7 +428,7 @@ class Host:
     def _start(self) -> None:
         self.checker.started(self.id)
         self._next_generation()
-        self._is_batch_open = False
+        self._is_batch_open = self._is_flushing = False
         directory = self._open()
         self.durability.recovered(directory.recovered)
         for note in directory.notes:
@@ -420,7 +441,7 @@ class Host:
             )
         self._version = version
         self.scheduler.record(f"m{self.id} starts")
-        self.later(self.scheduler.uniform_us(0, TICK_US), self._tick_label, self._tick)
+        self.process.set_timer()
         self.later(self.scheduler.uniform_us(0, SYNC_EVERY_US), "state sync", self._sync_state)
 
     def _open(self) -> DataDirectory:
@@ -522,17 +543,17 @@ class Host:
         return gate
 
     def act(self, event: Callable[[], object]) -> None:
-        """Run `event` now and schedule the member's next `flush_batch`."""
+        """Run `event` now and schedule the member's next `flush_batch`, as `MemberDriver` does."""
+        if not self._is_batch_open:
+            self._open_batch()
+            if self.process is not None and not self._is_flushing:
+                self.process.catch_up()
         event()
-        self._open_batch()
 
     def receive(self, nonce: bytes, message: Message) -> None:
-        def receive() -> None:
-            assert self.process is not None
-            self.process.member.received(nonce, message)
-            self._open_batch()
-
-        self._gate(self._delayed_label, receive)
+        self._gate(
+            self._delayed_label, lambda: self.act(lambda: self.member.received(nonce, message))
+        )
 
     def receive_node_message(self, sender: MemberId, kind: int, body: bytes) -> None:
         self.do(lambda: self.member.received_node_message(sender, kind, body))
@@ -555,24 +576,12 @@ class Host:
 
     def _flush_batch(self) -> None:
         assert self.process is not None
-        self._is_batch_open = False
+        self._is_batch_open, self._is_flushing = False, True
         self.process.member.flush_batch()
+        self._is_flushing = False
+        self.process.set_timer()
         if self.process.member.has_backlog:
             self._open_batch()
-
-    def _tick(self) -> None:
-        assert self.process is not None
-        self.scheduler.after(TICK_US, self._tick_label, self._tick, self._gate)
-        self._check_time()
-        self.process.member.tick()
-        self._open_batch()
-
-    def _check_time(self) -> None:
-        """Check cluster time against the true time, if this member leads."""
-        leadership = self.member.leadership.leader
-        if leadership is not None:
-            lead_us = leadership.time_us - EPOCH_US - self.scheduler.now_us
-            self.checker.check_time(self.id, lead_us)
 
     def _guarded(self, event: Callable[[], None]) -> None:
         """Run `event`, end the process on an injected disk fault, and check the invariants."""

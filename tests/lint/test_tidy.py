@@ -24,7 +24,7 @@ LARGE_CLASSES = {
     "QueryView": 39,  # as wide as the FQL `View` that it implements
     "SchemaParser": 35,  # one method for each rule of the grammar
     "Parser": 32,  # one method for each rule of the grammar
-    "Host": 42,  # of the simulator: one method for each event or fault of a machine
+    "Host": 40,  # of the simulator: one method for each event or fault of a machine
     "FaultInjector": 31,  # one method for each kind of fault
 }
 LARGE_FOLDERS = {

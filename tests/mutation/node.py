@@ -259,9 +259,9 @@ MUTATIONS = (
     ),
     Mutation(
         name="leadership is transferred to a member with a skewed clock",
-        file="node/cluster/peer_health.py",
-        old="voters = {peer.id for peer in core.configuration.value.voters} - excluded",
-        new="voters = {peer.id for peer in core.configuration.value.voters}",
+        file="node/coordinator.py",
+        old="TransferRequested(excluded=excluded)",
+        new="TransferRequested()",
         test=f"{TESTS}/cluster/test_clock.py::test_leadership_moves_to_member_with_correct_clock",
     ),
     Mutation(

@@ -65,7 +65,7 @@ class PeerSettings:
     fast_retries_max: int = 10
     connect_timeout_s: float = 1.0
     hello_timeout_s: float = 5.0
-    keepalive_s: float = 0.5
+    keepalive_s: float = 1.0
     idle_timeout_s: float = 3.0  # close a connection after receiving nothing for this long
     inbound_max: int = INTERNAL_CONNECTIONS_MAX  # includes handshakes in progress
     snapshot_bytes_per_s: float = 512 * 1024 * 1024

@@ -8,12 +8,11 @@ The safety rules cited here are listed in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from faunadb.model.codec import HashPoint, RaiseFeatureLevel
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
-from faunadb.node.cluster.peer_health import choose_successor
 from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
@@ -41,6 +40,17 @@ RATES_EVERY_TICKS = 10
 STEER_EVERY_TICKS = 10
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
+
+
+class ElapsedTicks(NamedTuple):
+    """The ticks after `start`, up to and including `end`, counted since the process started."""
+
+    start: int
+    end: int
+
+    def ends(self, interval_ticks: int, offset: int = 0) -> bool:
+        """Return whether one of the ticks is a multiple of `interval_ticks` plus `offset`."""
+        return (self.start - offset) // interval_ticks != (self.end - offset) // interval_ticks
 
 
 class SnapshotService(LocalDisk, Protocol):
@@ -89,21 +99,21 @@ class Coordinator:
 
     # ------------------------------------------------------------ events
 
-    def tick(self, ticks: int) -> None:
-        """Run the policies that are due. `ticks` counts the ticks since the process started."""
+    def tick(self, elapsed: ElapsedTicks) -> None:
+        """Run the policies whose interval has ended within `elapsed`."""
         self._report_hashes()
-        if ticks % STATUS_EVERY_TICKS == 1:
+        if elapsed.ends(STATUS_EVERY_TICKS, offset=1):
             self.report_status()
             self._maybe_transfer_leadership()
-        if self._is_disk_check_due(ticks):
+        if self.is_disk_check_urgent or elapsed.ends(self._disk_check_ticks(), offset=1):
             self._snapshot_and_evict()
-        if ticks % RATES_EVERY_TICKS == 0 and (
+        if elapsed.ends(RATES_EVERY_TICKS) and (
             usage := self._rates.take_usage(self._clock.monotonic_s())
         ):
             self._messenger.broadcast(RateUsage(usage))
-        if ticks % STEER_EVERY_TICKS == 0:
+        if elapsed.ends(STEER_EVERY_TICKS):
             self._steer_clock()
-        if ticks % HASH_EVERY_TICKS == 0:
+        if elapsed.ends(HASH_EVERY_TICKS):
             self._leadership.propose(HashPoint())
 
     def received(self, sender: MemberId, message: NodeMessage) -> None:
@@ -176,7 +186,8 @@ class Coordinator:
     def _maybe_transfer_leadership(self) -> None:
         """Transfer leadership if this leader's clock is skewed or its disk is limiting writes.
 
-        The successor must not have the same problem (safety rules 11 and 21).
+        The successor must not have the same problem, or the two would transfer leadership back and
+        forth (safety rules 11 and 21).
         """
         if self._leadership.leader is None:
             return
@@ -186,9 +197,7 @@ class Coordinator:
             if short_of_space is None:
                 return
             excluded |= short_of_space
-        successor = choose_successor(self._core, excluded)
-        if successor is not None:
-            self._effects.step(TransferRequested(successor))
+        self._effects.step(TransferRequested(excluded=excluded))
 
     # ------------------------------------------------------------ cluster time
 
@@ -233,13 +242,14 @@ class Coordinator:
 
     # ------------------------------------------------------------ disk space and snapshots
 
-    def _is_disk_check_due(self, ticks: int) -> bool:
+    @property
+    def is_disk_check_urgent(self) -> bool:
+        """Whether the disk must be measured at the next tick, and not at the regular interval."""
+        return self._snapshot_scheduler.eviction_check_due or self._disk_admission.is_waiting
+
+    def _disk_check_ticks(self) -> int:
         has_changed = self._state.stored != self._disk_admission.measured_index
-        return (
-            ticks % (DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS) == 1
-            or self._snapshot_scheduler.eviction_check_due
-            or self._disk_admission.is_waiting
-        )
+        return DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS
 
     def _snapshot_and_evict(self) -> None:
         """Announce the snapshot ticket, start a snapshot if it is granted, and evict entries."""

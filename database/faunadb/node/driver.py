@@ -4,6 +4,9 @@ All events in one iteration of the event loop form a batch. The first event sche
 `call_soon`, so batches grow under load and a single client sees no added latency. The flush ends
 with one write to each peer, which carries all the messages of the batch.
 
+A batch begins with the ticks that have passed, and ends by setting a timer for the member's next
+deadline (`node/ticker.py`).
+
 Note: an exception from the member means that an invariant is broken. It terminates the process,
 because the member's later messages could not be trusted.
 """
@@ -16,6 +19,7 @@ from faunadb.errors import TooManyPending
 from faunadb.histogram import Histogram, RecentMaximum
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Cancel, Query, Reply
+from faunadb.node.ticker import Ticker
 from faunadb.ports import Clock
 from faunadb.raft.entries import MemberId
 from faunadb.raft.events import Token
@@ -24,9 +28,10 @@ from faunadb.raft.messages import Message
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
-# The most ticks delivered at once after the event loop was blocked. It equals the heartbeat
-# interval, so a leader that has missed a heartbeat sends it immediately.
-CATCH_UP_TICKS_MAX = 10
+# An event loop that uses this much CPU time between two ticks is woken for every tick. That costs
+# little in comparison, and lets `delays` record every long iteration.
+BUSY_CPU_S = TICK_S / 2
+POLL_INTERVAL_S = 0.18  # just under two heartbeat intervals
 
 _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
 
@@ -50,12 +55,16 @@ class MemberDriver:
         self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
-        self._flush_scheduled = False
-        self._stopped = False
-        self.heartbeat_s = clock.monotonic_s()  # time of the last tick, for the liveness probe
-        self.delays = Histogram()  # how late each tick was, in seconds
+        self._flush_scheduled = self._is_flushing = self._stopped = False
+        self._ticker: Ticker | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._deadline_s = 0.0  # of the timer
+        self._tick_cpu_s = 0.0  # the CPU time at the last tick
+        self._was_busy = False  # between the last two ticks
+        self._poll, self._polled_s = asyncio.Event(), 0.0
+        self.delays = Histogram()  # how late each deadline was met, in seconds
         self.longest_delay = RecentMaximum()
-        self.longest_cpu_time = RecentMaximum()  # used by the event loop between two ticks
+        self.longest_cpu_time = RecentMaximum()  # used by the event loop while a tick was due
 
     # ------------------------------------------------------------ events
 
@@ -88,9 +97,11 @@ class MemberDriver:
         """
         if self._stopped:
             return None
-        if not self._flush_scheduled:  # first, to precede the writes that `event` schedules
-            self._schedule_flush()
         try:
+            if not self._flush_scheduled:  # first, to precede the writes that `event` schedules
+                self._schedule_flush()
+                if not self._is_flushing:  # a reply can submit the next query of its connection
+                    self._catch_up()
             return event(*arguments)
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
@@ -98,30 +109,69 @@ class MemberDriver:
 
     # ------------------------------------------------------------ time
 
-    async def run_ticker(self) -> None:
-        """Tick the member every `TICK_S` until the driver stops."""
-        due_s = self.heartbeat_s = self._clock.monotonic_s()
-        cpu_s = self._cpu_time_s()
-        while not self._stopped:
-            now_s = self._clock.monotonic_s()
-            delay_s = max(0.0, now_s - self.heartbeat_s - TICK_S)
-            cpu_before_s, cpu_s = cpu_s, self._cpu_time_s()
-            self.delays.add(delay_s)
-            self.longest_delay.add(now_s, delay_s)
-            self.longest_cpu_time.add(now_s, cpu_s - cpu_before_s)
-            ticks = min(int((now_s - due_s) / TICK_S), CATCH_UP_TICKS_MAX)
-            for _ in range(ticks):
-                self.act(self.member.tick)
-            due_s = max(due_s + ticks * TICK_S, now_s - TICK_S)
-            self.heartbeat_s = now_s
-            await asyncio.sleep(max(0.001, due_s + TICK_S - self._clock.monotonic_s()))
+    def start(self) -> None:
+        """Start the member's timers, which run until the driver stops."""
+        self._deadline_s, self._tick_cpu_s = self._clock.monotonic_s(), self._cpu_time_s()
+        self._ticker = Ticker(self.member, self._deadline_s)
+        self._set_timer()
+
+    async def next_poll(self) -> None:
+        """Wait for the next time to inspect the member, about five times a second.
+
+        Use this instead of sleeping. It shares a wake-up with a tick, and waking an idle process
+        costs far more CPU time than an inspection. The last poll happens when the driver stops.
+        """
+        await self._poll.wait()
 
     def stop(self) -> None:
         """Stop accepting events, and fail all pending queries."""
         self._stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._begin_poll()
         self.member.router.close()
         if self.member.state.is_flushing:
             self.member.state.flush()  # ends the open write transaction
+
+    def _catch_up(self) -> None:
+        """Deliver the ticks that have passed, and record how late they are."""
+        now_s = self._clock.monotonic_s()
+        if self._ticker is None or not self._ticker.catch_up(now_s):
+            return
+        before_s, self._tick_cpu_s = self._tick_cpu_s, self._cpu_time_s()
+        cpu_s, delay_s = self._tick_cpu_s - before_s, max(0.0, now_s - self._deadline_s)
+        self._was_busy = cpu_s >= BUSY_CPU_S
+        self._deadline_s = max(self._deadline_s, now_s)
+        self.delays.add(delay_s)
+        self.longest_delay.add(now_s, delay_s)
+        self.longest_cpu_time.add(now_s, min(cpu_s, delay_s + TICK_S))
+        if now_s - self._polled_s >= POLL_INTERVAL_S:
+            self._polled_s = now_s
+            self._begin_poll()
+
+    def _begin_poll(self) -> None:
+        self._poll.set()
+        self._poll.clear()
+
+    def _set_timer(self) -> None:
+        if self._ticker is None:
+            return
+        next_tick_s = self._ticker.ticked_s + TICK_S
+        deadline_s = next_tick_s if self._was_busy else self._ticker.deadline_s
+        if deadline_s != next_tick_s and self._cpu_time_s() - self._tick_cpu_s >= BUSY_CPU_S:
+            deadline_s = next_tick_s
+        if self._timer is not None:
+            if deadline_s == self._deadline_s:
+                return
+            self._timer.cancel()
+        self._deadline_s = deadline_s
+        self._timer = self._loop.call_later(deadline_s - self._clock.monotonic_s(), self._wake)
+
+    def _wake(self) -> None:
+        self._timer = None
+        self.act(self._catch_up)
+
+    # ------------------------------------------------------------ batches
 
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:
@@ -132,12 +182,15 @@ class MemberDriver:
         self._flush_scheduled = False
         if self._stopped:
             return
+        self._is_flushing = True
         try:
             self.member.flush_batch()
             self._flush_peers()
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
             return
+        self._is_flushing = False
+        self._set_timer()
         if self.member.has_backlog:
             self._schedule_flush()
 

@@ -78,6 +78,11 @@ class EffectRunner:
         self._awaiting_sync: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
         self._applied: Applied | None = None
 
+    @property
+    def is_syncing(self) -> bool:
+        """Whether a log write has been submitted and not yet reported as persisted."""
+        return self._submitted is not None
+
     def step(self, event: Event) -> None:
         """Process an event and all its consequences. A reentrant call only queues the event."""
         self._events.append(event)

@@ -21,7 +21,7 @@ from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.coordinator import Coordinator, SnapshotService
+from faunadb.node.coordinator import Coordinator, ElapsedTicks, SnapshotService
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
@@ -70,7 +70,9 @@ from faunadb.raft.messages import AppendEntries, Message
 from faunadb.raft.state import NO_MEMBER
 
 TICK_S = 0.01
-CAMPAIGN_TICKS_MAX = 200  # a sole voter that may campaign needs only one
+# The longest sleep, by which periodic work can be late. It exceeds the heartbeat interval, so that
+# an idle follower does that work when a heartbeat wakes it.
+SLEEP_TICKS_MAX = 15
 FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
 TIMEOUT_CHECK_EVERY_TICKS = 10
 
@@ -187,20 +189,32 @@ class Member:
         """Whether work is waiting for the next `flush_batch`."""
         return self.state.is_flushing or bool(self.state.run_queue) or self.router.has_backlog
 
-    def tick(self) -> None:
-        """Advance the timers by `TICK_S` and run the periodic work that is due."""
-        self._ticks += 1
+    @property
+    def ticks_until_due(self) -> int:
+        """The number of ticks, at least 1, for which the member can sleep if no event arrives."""
+        is_busy = (
+            self.state.stored != self.state.applied
+            or self._effects.is_syncing
+            or self._stall_ticks
+            or self._is_starting_to_lead
+            or self.coordinator.is_disk_check_urgent
+        )
+        return 1 if is_busy else min(self.core.ticks_until_due, SLEEP_TICKS_MAX)
+
+    def tick(self, count: int = 1) -> None:
+        """Advance the timers by `count` ticks, at most `ticks_until_due`, and do what is due."""
+        elapsed = ElapsedTicks(self._ticks, self._ticks + count)
+        self._ticks = elapsed.end
         self._flush_state()
-        is_starting = self.core.role is Role.LEADER and self.leadership.leader is None
-        if is_starting and self.leadership.start():
+        if self._is_starting_to_lead and self.leadership.start():
             self.router.leader_changed()
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
             self._effects.step(DiskState(stall_ticks=stall_ticks))
-        self._effects.step(Tick(self._random.random()))
-        self.coordinator.tick(self._ticks)
-        if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
+        self._effects.step(Tick(self._random.random(), count))
+        self.coordinator.tick(elapsed)
+        if elapsed.ends(TIMEOUT_CHECK_EVERY_TICKS):
             self._messenger.replies.tick()
             self.router.tick()
             self.reads.pending.drop_expired(self._clock.monotonic_s())
@@ -267,14 +281,6 @@ class Member:
         """Transfer leadership to `to`, or by default to the most up-to-date voter."""
         self._effects.step(TransferRequested(to))
 
-    def campaign_now(self) -> None:
-        """Start an election without waiting for the election timeout. Requires a sole voter."""
-        assert len(self.core.configuration.value.voters) == 1, "only a sole voter may skip the wait"
-        for _ in range(CAMPAIGN_TICKS_MAX):
-            if self.core.role in {Role.CANDIDATE, Role.LEADER}:
-                return
-            self._effects.step(Tick(0.0))
-
     # ------------------------------------------------------------ Raft events (`EffectHandler`)
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
@@ -309,6 +315,10 @@ class Member:
             done(result)
 
     # ------------------------------------------------------------ helpers
+
+    @property
+    def _is_starting_to_lead(self) -> bool:
+        return self.core.role is Role.LEADER and self.leadership.leader is None
 
     def _pace_apply(self) -> None:
         """Pause or resume the delivery of committed entries, to match the speed of the store."""

@@ -130,7 +130,7 @@ class Core:
         s = self._s
         match event:
             case Tick():
-                _on_tick(s, event.random)
+                _on_tick(s, event)
             case Received():
                 _on_message(s, event.message, event.nonce)
             case Persisted():
@@ -185,6 +185,15 @@ class Core:
     def election_timeout_ticks(self) -> int:
         """The time that this member currently allows for an election, without the random part."""
         return self._s.timing.election_timeout
+
+    @property
+    def ticks_until_due(self) -> int:
+        """The number of ticks, at least 1, before the last of which a `Tick` has no effect."""
+        s = self._s
+        if s.applied < s.log.commit:
+            return 1  # Any event returns more entries to apply.
+        due = leader.next_deadline(s) if s.role is Role.LEADER else follower.next_deadline(s)
+        return max(1, due - s.now)
 
     @property
     def last(self) -> EntryId:
@@ -309,12 +318,12 @@ def _check_leader(s: State) -> None:
 # ---------------------------------------------------------------- events
 
 
-def _on_tick(s: State, random: float) -> None:
-    s.now += 1
+def _on_tick(s: State, tick: Tick) -> None:
+    s.now += tick.count
     if s.role is Role.LEADER:
         leader.tick(s)
     else:
-        follower.tick(s, random)
+        follower.tick(s, tick.random)
 
 
 def _on_synced(s: State) -> None:
@@ -350,7 +359,7 @@ def _on_rare_event(
             _on_change_requested(s, event)
         case TransferRequested():
             if s.role is Role.LEADER:
-                leader.request_transfer(s, event.to)
+                leader.request_transfer(s, event.to, event.excluded)
         case DiskState():
             s.timing.stall = event.stall_ticks
             if s.role is Role.LEADER:

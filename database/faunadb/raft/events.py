@@ -40,9 +40,13 @@ class Token(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True):
 
 
 class Tick(msgspec.Struct, frozen=True, gc=False):
-    """One tick of time has passed. `random`, in [0, 1), is used to randomize timeouts."""
+    """`count` ticks of time have passed. `random`, in [0, 1), is used to randomize timeouts.
+
+    `count` must not exceed `Core.ticks_until_due`, or a timer fires late.
+    """
 
     random: float
+    count: int = 1
 
 
 class Received(msgspec.Struct, frozen=True, gc=False):
@@ -166,6 +170,7 @@ class TransferRequested(msgspec.Struct, frozen=True, gc=False):
     """
 
     to: MemberId = MemberId(0)
+    excluded: frozenset[int] = frozenset()  # voters that must not be chosen if `to` is 0
 
 
 class DiskState(msgspec.Struct, frozen=True, gc=False):

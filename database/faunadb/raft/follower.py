@@ -46,6 +46,13 @@ def tick(s: State, random: float) -> None:
         _send_read_request(s)
 
 
+def next_deadline(s: State) -> int:
+    """Return the next tick at which `tick` may act."""
+    if not (s.now and s.timeout and s.durable) or s.reads.running or s.reads.waiting:
+        return s.now + 1
+    return max(s.timer_reset_at + s.timeout, s.timing.deferred_until)
+
+
 def _random_timeout(s: State, random: float) -> int:
     """Return the time until the next pre-vote, which is one tick for a sole voter."""
     if s.membership.voters == {s.me} and not s.membership.outgoing:

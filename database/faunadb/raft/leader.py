@@ -81,6 +81,11 @@ def tick(s: State) -> None:
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
 
 
+def next_deadline(s: State) -> int:
+    """Return the next tick at which `tick` may act."""
+    return s.now + 1 if s.read_quorum else s.heartbeat_at + s.config.heartbeat_ticks
+
+
 def _update_timing(s: State) -> None:
     """Combine the voters' measurements. The heartbeats pass the result on to the followers."""
     voters = s.membership.voters | s.membership.outgoing
@@ -526,13 +531,13 @@ def _format_id(id_: EntryId) -> str:
 # ---------------------------------------------------------------- leadership transfer
 
 
-def request_transfer(s: State, to: MemberId) -> None:
+def request_transfer(s: State, to: MemberId, excluded: frozenset[int]) -> None:
     """Start a leadership transfer to the voter `to`, or to the best candidate if it is 0.
 
     Proposals are dropped during the transfer, which is abandoned after the contact timeout plus the
     time that the target's disk needs. A target that is not another voter is ignored.
     """
-    target = to if to != NO_MEMBER else _transfer_target(s)
+    target = to if to != NO_MEMBER else _transfer_target(s, excluded)
     if target in s.peers and target in s.membership.voters:
         s.transfer_to = target
         allowance = s.timing.allowance_for(s.peers[target].sync_ticks)
@@ -549,12 +554,12 @@ def _advance_transfer(s: State) -> None:
         s.send(peer.member, TimeoutNow(s.me, s.term))
 
 
-def _transfer_target(s: State) -> MemberId:
+def _transfer_target(s: State, excluded: frozenset[int] = frozenset()) -> MemberId:
     """Return the responsive voter with the most replicated entries, or `NO_MEMBER`."""
     eligible = [
         peer
         for member, peer in s.peers.items()
-        if member in s.membership.voters and peer.is_responsive(s.now, s.timing)
+        if member in s.membership.voters - excluded and peer.is_responsive(s.now, s.timing)
     ]
     best = max(
         eligible,

@@ -146,7 +146,6 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
 async def _elect_and_enable_writes(running: RunningMember) -> None:
     """Elect the only member and enable client writes."""
     node = running.node
-    node.act(node.member.campaign_now)
     while node.member.leadership.leader is None:  # noqa: ASYNC110 - runs only at startup
         await asyncio.sleep(POLL_S)
     if not running.state.is_open:

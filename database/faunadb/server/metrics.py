@@ -315,7 +315,7 @@ def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield _gauge(
         "event_loop_cpu_max_seconds",
-        "Most CPU time that the event loop used between two Raft ticks in the last 5 minutes.",
+        "Most CPU time that the event loop used while a Raft tick waited, in the last 5 minutes.",
         running.node.longest_cpu_time.value,
     )
 

@@ -148,12 +148,12 @@ class RunningMember:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
         configure_collector()
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.node.run_ticker())
+            self.node.start()
             group.create_task(self.workers.run())
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
-            group.create_task(self._time_keeper.run(self.node.member.coordinator.cluster_time))
+            group.create_task(self._keep_time())
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
@@ -161,6 +161,11 @@ class RunningMember:
                 # open write transaction. Stopping the node first ends that transaction.
                 self.node.stop()
                 raise
+
+    async def _keep_time(self) -> None:
+        while True:
+            await self._time_keeper.record(self.node.member.coordinator.cluster_time())
+            await self.node.next_poll()
 
     async def _keep_worker_ready(self) -> None:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""

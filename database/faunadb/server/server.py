@@ -249,13 +249,11 @@ class MemberServer:
         await network.start(peer_listen.host, peer_listen.port)
         network_task = group.create_task(network.run())
         member_task = group.create_task(running.run())
-        member = running.node.member
+        node, compactor = running.node, running.snapshots.policy.compactor
         log_tasks = [
-            group.create_task(log_raft_changes(member, self._log)),
-            group.create_task(
-                log_disk_changes(member, running.snapshots.policy.compactor, self._log)
-            ),
-            group.create_task(log_stalls(running.wal, running.node.delays, self._log)),
+            group.create_task(log_raft_changes(node, self._log)),
+            group.create_task(log_disk_changes(node, compactor, self._log)),
+            group.create_task(log_stalls(node, running.wal, self._log)),
         ]
         await self._stopped.wait()
         self._log.event("server_stopping")

@@ -10,7 +10,6 @@ error. The member then gets the time from the other members or from the wall clo
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 
 import msgspec
 
@@ -22,7 +21,6 @@ from faunadb.ports import Clock, Files
 from faunadb.server.process.log import Level, Logger
 
 CLOCK_FILE = "CLOCK"
-POLL_INTERVAL_S = 0.2
 _MAGIC = b"FAUNACLK"
 _BEHIND = (
     "the wall clocks jumped forward, and cluster time will follow them after follows_in_s; if they "
@@ -70,16 +68,13 @@ class TimeKeeper:
             return None
         return saved.time.after(elapsed_us)
 
-    async def run(self, cluster_time: Callable[[], SteadyTime | None]) -> None:
-        """Save and log changes until cancelled."""
-        while True:
-            time = cluster_time()
-            if time is not None:
-                current = _SavedTime(self._boot_id, self._clock.uptime_us(), time)
-                self._log_change(time)
-                if self._saved is None or _is_outdated(self._saved, current):
-                    await asyncio.to_thread(self._save, current)
-            await asyncio.sleep(POLL_INTERVAL_S)
+    async def record(self, time: SteadyTime | None) -> None:
+        """Save and log the present cluster time, if it is known and its course has changed."""
+        if time is not None:
+            current = _SavedTime(self._boot_id, self._clock.uptime_us(), time)
+            self._log_change(time)
+            if self._saved is None or _is_outdated(self._saved, current):
+                await asyncio.to_thread(self._save, current)
 
     def _save(self, current: _SavedTime) -> None:
         """Overwrite the file in place, which also works on a full disk."""

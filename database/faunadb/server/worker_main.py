@@ -29,7 +29,7 @@ from faunadb.fql.runtime.budget import (
     STACK_BYTES_DEEP,
 )
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
+from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.workers.jobs import evaluate_job
 from faunadb.node.workers.protocol import (
@@ -81,11 +81,11 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
 def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
     """Prevent a long query from holding a read transaction or a shared CPU for too long."""
     usleep = ctypes.PyDLL(None).usleep  # PyDLL holds the GIL, so all threads pause
-    used_s = last_sleep_s = time.process_time()
+    last_sleep_s = time.process_time()
     while thread.is_alive():
+        worker.needs_supervision.wait()
+        thread.join(_RUN_SLICE_S)
         worker.release_if_expired()
-        before_s, used_s = used_s, time.process_time()
-        thread.join(SLICE_S / 2 if used_s == before_s else _RUN_SLICE_S)
         if worker.is_evaluating and len(os.sched_getaffinity(0)) == 1:
             sleep_s = (time.process_time() - last_sleep_s) * _SLEEP_RATIO
             usleep(round(min(sleep_s, _SLEEP_S_MAX) * 1e6))
@@ -99,6 +99,7 @@ class _Worker:
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
         self._reader: SlicedReader | None = None
+        self.needs_supervision = threading.Event()  # clear while the worker waits for a job
 
     @property
     def is_evaluating(self) -> bool:
@@ -111,10 +112,17 @@ class _Worker:
             reader.release_if_expired()
 
     def serve(self) -> None:
+        try:
+            self._serve_jobs()
+        finally:
+            self.needs_supervision.set()
+
+    def _serve_jobs(self) -> None:
         source, sink = sys.stdin.buffer, sys.stdout.buffer
         sink.write(READY)
         sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
+            self.needs_supervision.set()
             job = decode_job(source.read(LENGTH.unpack(header)[0]))
             try:
                 done = self._evaluate(job)
@@ -131,6 +139,7 @@ class _Worker:
             del job, done
             MEMO.shrink(_CACHE_BYTES_MAX)
             self._schemas.shrink(_CACHE_BYTES_MAX)
+            self.needs_supervision.clear()
 
     def _evaluate(self, job: Job) -> JobResult:
         kv, clock = self._open(job.state), SystemClock()

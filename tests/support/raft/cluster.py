@@ -31,6 +31,7 @@ from faunadb.raft.entries import (
     encode_configuration,
 )
 from faunadb.raft.events import (
+    EMPTY,
     Applied,
     ChangeResult,
     Event,
@@ -262,7 +263,9 @@ class Cluster:
     def step(self, member: int, event: Event) -> Update:
         """Pass an event to a member's core, execute the update and check the invariants."""
         node = self.members[member]
+        is_early_tick = isinstance(event, Tick) and node.core.ticks_until_due > 1
         update = node.core.step(event)
+        assert update is EMPTY or not is_early_tick, "a sleeping member would have missed this tick"
         node.core.check()
         self._perform(node, update)
         self._check(node)

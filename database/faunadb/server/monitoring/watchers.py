@@ -3,18 +3,17 @@
 import asyncio
 
 from faunadb.disk.wal.writer_thread import WalThread
-from faunadb.histogram import Histogram
-from faunadb.node.member import Member
+from faunadb.node.driver import MemberDriver
 from faunadb.server.process.log import Logger
 from faunadb.server.storage.compactor import Compactor
 
-POLL_INTERVAL_S = 0.2
 STALL_THRESHOLD_S = 0.1  # one heartbeat interval; a leader can lose leadership after five
 STALL_LOG_INTERVAL_S = 5.0
 
 
-async def log_raft_changes(member: Member, logger: Logger) -> None:
+async def log_raft_changes(node: MemberDriver, logger: Logger) -> None:
     """Log changes of role, term, leader and membership, and state hash mismatches."""
+    member = node.member
     previous: tuple[object, ...] = ()
     diverged: set[int] = set()
     while True:
@@ -40,15 +39,15 @@ async def log_raft_changes(member: Member, logger: Logger) -> None:
                 voters=[peer.id for peer in configuration.voters],
                 learners=[peer.id for peer in configuration.learners],
             )
-        await asyncio.sleep(POLL_INTERVAL_S)
+        await node.next_poll()
 
 
-async def log_disk_changes(member: Member, compactor: Compactor, logger: Logger) -> None:
+async def log_disk_changes(node: MemberDriver, compactor: Compactor, logger: Logger) -> None:
     """Log which writes this member's volume has space for, and the result of each compaction."""
     writes, completed, error = "all", 0, ""
     while True:
-        await asyncio.sleep(POLL_INTERVAL_S)
-        before, writes = writes, member.disk_admission.local_level().label
+        await node.next_poll()
+        before, writes = writes, node.member.disk_admission.local_level().label
         if writes == "all" != before:
             logger.event("disk_space_recovered", writes=writes)
         elif writes != before:
@@ -65,12 +64,12 @@ async def log_disk_changes(member: Member, compactor: Compactor, logger: Logger)
         completed, error = compactor.completed, compactor.error
 
 
-async def log_stalls(wal: WalThread, delays: Histogram, logger: Logger) -> None:
+async def log_stalls(node: MemberDriver, wal: WalThread, logger: Logger) -> None:
     """Log slow WAL fsyncs and event loop delays, which are the usual causes of elections."""
     while True:
-        await asyncio.sleep(POLL_INTERVAL_S)
+        await node.next_poll()
         sync_s = max(wal.syncs.take_max_s(), wal.oldest_sync_age_s())
-        delay_s = delays.take_max_s()
+        delay_s = node.delays.take_max_s()
         if max(sync_s, delay_s) >= STALL_THRESHOLD_S:
             logger.event(
                 "stall_detected",

@@ -4,8 +4,10 @@ import asyncio
 
 from faunadb.errors import TooManyPending
 from faunadb.node.driver import MemberDriver
+from faunadb.node.member import TICK_S
 from faunadb.node.requests import Outcome, Query
-from support.node.cluster import Cluster
+from faunadb.server.process.system import SystemClock
+from support.node.cluster import Cluster, reraise
 
 
 def test_stopped_driver_rejects_pending_and_new_queries() -> None:
@@ -27,3 +29,22 @@ def test_stopped_driver_rejects_pending_and_new_queries() -> None:
     for response in responses:
         assert isinstance(response, TooManyPending)
         assert "left the cluster" in str(response)
+
+
+def test_started_driver_elects_a_sole_voter_and_then_sleeps_between_heartbeats() -> None:
+    async def run() -> tuple[int, float]:
+        host, clock = Cluster(1).hosts[0], SystemClock()
+        node = MemberDriver(host.member, clock, fatal=reraise)
+        node.start()
+        while not host.member.core.own_term_committed or host.member.ticks_until_due == 1:
+            await node.next_poll()
+            node.act(host.sync)
+        before, began_s = sum(node.delays.counts), clock.monotonic_s()
+        for _ in range(3):
+            await node.next_poll()
+        node.stop()
+        return sum(node.delays.counts) - before, (clock.monotonic_s() - began_s) / TICK_S
+
+    wakeups, ticks = asyncio.run(run())
+
+    assert 0 < wakeups < ticks / 2

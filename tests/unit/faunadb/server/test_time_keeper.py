@@ -23,10 +23,8 @@ def keeper(files: DirectoryFiles, boot_id: str, uptime_s: float) -> TimeKeeper:
 @pytest.fixture
 def files(tmp_path: Path) -> Iterator[DirectoryFiles]:
     """A directory in which a member saved `HELD` at an uptime of 100 s."""
-    times = [HELD]
     with contextlib.closing(DirectoryFiles(tmp_path)) as files:
-        with pytest.raises(IndexError):  # ends the loop at its second iteration
-            asyncio.run(keeper(files, "boot", 100).run(times.pop))
+        asyncio.run(keeper(files, "boot", 100).record(HELD))
         yield files
 
 
