@@ -116,11 +116,11 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} has no Raft leader'
           runbook_url: RUNBOOKS/FaunaMemberNoLeader.md
       - alert: FaunaMemberBehind
-        expr: 'faunadb_commit_index - faunadb_applied_index > 10000'
+        expr: 'faunadb_behind == 1 or faunadb_replication_lag_seconds > 5'
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is falling behind in applying committed entries'
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is too far behind the leader to serve reads'
           runbook_url: RUNBOOKS/FaunaMemberBehind.md
       - alert: FaunaMemberDiverged
         expr: 'faunadb_members_diverged > 0'

@@ -20,6 +20,7 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
+from faunadb.node.cluster.readiness import Readiness, Sample
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.coordinator import Coordinator, ElapsedTicks, SnapshotService
 from faunadb.node.effects import EffectRunner
@@ -107,6 +108,7 @@ class Member:
         self._clock, self._random = clock, random
         cluster_clock = ClusterClock(core, clock, saved_time)
 
+        self.readiness = Readiness()
         self.tenant_admission = TenantAdmission()
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = Callers(state, engine, clock)
@@ -216,7 +218,8 @@ class Member:
         self.coordinator.tick(elapsed)
         if elapsed.ends(TIMEOUT_CHECK_EVERY_TICKS):
             self._messenger.replies.tick()
-            self.router.tick()
+            self._update_readiness()
+            self.router.tick(is_behind=self.readiness.is_behind)
             self.reads.pending.drop_expired(self._clock.monotonic_s())
             self.leadership.tick()
 
@@ -319,6 +322,20 @@ class Member:
     @property
     def _is_starting_to_lead(self) -> bool:
         return self.core.role is Role.LEADER and self.leadership.leader is None
+
+    def _update_readiness(self) -> None:
+        core = self.core
+        sample = Sample(
+            applied=self.state.applied,
+            synced=core.synced,
+            leader_commit=core.leader_commit,
+            majority_applied=core.majority_applied,
+            sync_s=self._log.oldest_sync_age_s(),
+            leader_silent_s=core.leader_silent_ticks * TICK_S,
+            knows_leader=bool(self.leadership.leader_id),
+            is_leading=self.leadership.leader is not None,
+        )
+        self.readiness.update(sample, self._clock.monotonic_s())
 
     def _pace_apply(self) -> None:
         """Pause or resume the delivery of committed entries, to match the speed of the store."""

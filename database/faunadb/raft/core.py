@@ -209,6 +209,15 @@ class Core:
         return self._s.log.commit
 
     @property
+    def leader_commit(self) -> Index:
+        """The highest index known to be committed, even if this member lacks the entry."""
+        return max(self._s.leader_commit, self._s.log.commit)
+
+    @property
+    def majority_applied(self) -> Index:
+        return self._s.majority_applied
+
+    @property
     def synced(self) -> Index:
         """The last index that is durable on this member's disk."""
         return self._s.log.synced

@@ -89,6 +89,8 @@ def _follow(s: State, leader: MemberId) -> None:
 def on_heartbeat(s: State, m: Heartbeat) -> None:
     """Adopt the leader's measurements, advance the commit index and respond to the heartbeat."""
     _follow(s, m.sender)
+    s.leader_commit = max(s.leader_commit, m.leader_commit)
+    s.majority_applied = max(s.majority_applied, m.majority_applied)
     timing = s.timing
     timing.peer_sync = m.sync_ticks
     if m.round_trip_ticks != timing.round_trip:
@@ -98,7 +100,8 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
     if m.commit > s.log.commit and s.joined and s.installing is None:
         _commit_acknowledged(s, m)
     if m.round:
-        s.send(m.sender, HeartbeatResponse(s.me, s.term, m.round, timing.stall, timing.sync))
+        response = HeartbeatResponse(s.me, s.term, m.round, timing.stall, timing.sync, s.applied)
+        s.send(m.sender, response)
 
 
 def _commit_acknowledged(s: State, m: Heartbeat) -> None:
@@ -122,6 +125,7 @@ def _commit_acknowledged(s: State, m: Heartbeat) -> None:
 def on_append_entries(s: State, m: AppendEntries) -> None:
     """Append the entries if the log contains `m.prev`, and acknowledge them after the fsync."""
     _follow(s, m.sender)
+    s.leader_commit = max(s.leader_commit, m.commit)
     if s.installing is not None:
         return  # The snapshot will replace the log, and the leader will retry.
     entries = split_entries(m.block)

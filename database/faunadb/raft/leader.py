@@ -71,6 +71,8 @@ def tick(s: State) -> None:
         return
     s.heartbeat_at = s.now
     _update_timing(s)
+    applied = {member: peer.applied for member, peer in s.peers.items()} | {s.me: s.applied}
+    s.majority_applied = Index(joint_value(s.membership.voters, s.membership.outgoing, applied))
     if s.now - _last_quorum_contact(s) > s.timing.quorum_timeout:
         s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
@@ -121,7 +123,10 @@ def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
 def _send_heartbeat(s: State, peer: Progress, commit: Index, round_: int) -> None:
     sync = max(s.timing.sync, s.timing.peer_sync)
     round_trip = max(s.timing.round_trip, peer.round_trip.ticks)
-    s.send(peer.member, Heartbeat(s.me, s.term, commit, round_, sync, round_trip))
+    heartbeat = Heartbeat(
+        s.me, s.term, commit, round_, sync, round_trip, s.log.commit, s.majority_applied
+    )
+    s.send(peer.member, heartbeat)
 
 
 def _new_progress(s: State, member: MemberId, nonce: bytes) -> Progress:
@@ -314,6 +319,7 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     is_first_in_tick = peer.last_contact_at < s.now
     peer.last_contact_at, peer.paused = s.now, False
     peer.stall_ticks, peer.sync_ticks = m.stall_ticks, m.sync_ticks
+    peer.applied = m.applied
     peer.round_trip.on_response(m.round, s.now)
     if m.round > peer.round_acked:
         peer.round_acked = m.round

@@ -126,6 +126,8 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
       the commit index and gets no response.
     - `sync_ticks` is the longest recent sync time among the voters.
     - `round_trip_ticks` is the round-trip time on which the receiver must base its timeouts.
+    - `leader_commit` is the leader's own commit index, and `majority_applied` is the index that a
+      quorum has applied. The receiver uses them only to measure its lag.
     """
 
     sender: _Sender
@@ -134,13 +136,15 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     round: _Count
     sync_ticks: _Count
     round_trip_ticks: _Count = 0
+    leader_commit: _Index = Index(0)
+    majority_applied: _Index = Index(0)
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     """A confirmation that the sender was still in `term` when it received `round`.
 
     `stall_ticks` is the age of the sender's oldest pending fsync, and `sync_ticks` is the time that
-    its recent ones took.
+    its recent ones took. `applied` is the last index that it has applied.
     """
 
     sender: _Sender
@@ -148,6 +152,7 @@ class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, 
     round: _Count
     stall_ticks: _Count
     sync_ticks: _Count = 0
+    applied: _Index = Index(0)
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):

@@ -63,6 +63,7 @@ class Progress:
       leader gives each peer one election timeout to respond.
     - `stall_ticks` is the age of the peer's oldest pending fsync, as last reported.
     - `sync_ticks` is the time that the peer's recent fsyncs took, as last reported.
+    - `applied` is the last index that the peer has applied, as last reported.
     - `round_trip` measures the time that the peer takes to respond to a heartbeat.
     - `round_acked` is the latest read round that the peer has acknowledged.
     - `commit_sent` is the highest commit index that was sent to the peer.
@@ -74,6 +75,7 @@ class Progress:
 
     __slots__ = (
         "_inflight",
+        "applied",
         "catch_up_started_at",
         "catch_up_target",
         "catch_up_ticks",
@@ -99,7 +101,7 @@ class Progress:
     ) -> None:
         self.member = member
         self.nonce = nonce
-        self.match = Index(0)
+        self.match = self.applied = Index(0)
         self.next = last + 1
         self.state = ProgressState.PROBE
         self.paused = False

@@ -123,6 +123,8 @@ class State:
     - `term` and `vote` are the current term and the vote in it. They may not be durable yet.
     - `role` is this member's role, and `leader` is the known leader or `NO_MEMBER`.
     - `applied` is the last index that the state machine has reported as applied.
+    - `leader_commit` is the highest commit index that a leader has reported. This log may lack it.
+    - `majority_applied` is the highest index that a quorum is known to have applied.
     - `joined` is True once the directory holds a durable entry or snapshot (safety rule 23).
     - `joined_before_start` is True if it already did when this process started.
     - `acknowledged` is a term, and an index that its leader has reported as acknowledged by this
@@ -158,7 +160,8 @@ class State:
         "_tokens", "_hard_sequence", "_persisted_sequence", "messages", "messages_synced",
         "reads_ready", "send_snapshot", "read_log", "changes", "install_snapshot",
         "proposal_dropped", "_new_entries", "_truncate_from", "_reported_role",
-        "_configuration_changed", "joined_before_start", "acknowledged",
+        "_configuration_changed", "joined_before_start", "acknowledged", "leader_commit",
+        "majority_applied",
     )  # fmt: skip
 
     def __init__(
@@ -167,12 +170,12 @@ class State:
         self.config = config
         self.me = member
         self.nonce = nonce
-        self.term = restored.hard_state.term
-        self.vote = restored.hard_state.vote
+        self.term, self.vote = restored.hard_state.term, restored.hard_state.vote
         self.leader = NO_MEMBER
         commit = _restored_commit(restored)
         self.log = RaftLog(restored.base, restored.entries, commit=commit)
         self.log.emitted = self.applied = restored.applied
+        self.leader_commit = self.majority_applied = Index(0)
         self.membership = Membership(restored.configuration_id, restored.configuration)
         later = (*restored.configurations, *restored.entries)
         self._append_configurations([e for e in later if e.index > restored.configuration_at])

@@ -22,6 +22,7 @@ from faunadb.cache import MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import DiskReport
+from faunadb.node.member import TICK_S
 from faunadb.raft.events import Role
 from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
@@ -91,6 +92,7 @@ class _Collector:
         )
         if self._running is not None:
             yield from _member_metrics(self._running)
+            yield from _readiness_metrics(self._running)
             yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
             yield from _tenant_metrics(self._running)
@@ -301,7 +303,31 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     )
 
 
+def _readiness_metrics(running: RunningMember) -> Iterator[Metric]:
+    core, readiness = running.node.member.core, running.node.member.readiness
+    yield _gauge(
+        "leader_commit_index",
+        "The leader's commit index, as last reported to this member.",
+        core.leader_commit,
+    )
+    yield _gauge(
+        "replication_lag_seconds",
+        "Age of the oldest entry that the leader has committed and this member has not applied.",
+        readiness.lag_s,
+    )
+    yield _gauge(
+        "behind",
+        "1 while this member is not ready because it is catching up or its disk has stalled.",
+        readiness.is_behind,
+    )
+
+
 def _latency_metrics(running: RunningMember) -> Iterator[Metric]:
+    yield _gauge(
+        "election_timeout_seconds",
+        "Current election timeout, which grows with slow disks, slow links and failed elections.",
+        running.node.member.core.election_timeout_ticks * TICK_S,
+    )
     yield _histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
     )

@@ -30,6 +30,7 @@ from faunadb.net.join_listener import JoinListener
 from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.service import StartupIdentity
+from faunadb.node.cluster.readiness import ServingState
 from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener, describe
@@ -242,6 +243,7 @@ class MemberServer:
             self._context.send_snapshot,
             flush_peers=network.flush,
         )
+        running.node.member.readiness.on_change = self._on_serving_changed
         self._admin_service.node = running.node
         self._database.attach(running, self._http_server.state.queries)
         inbox.collector = self._database.collector
@@ -296,6 +298,11 @@ class MemberServer:
                         error=credentials.error,
                         message="the previous certificates remain in use",
                     )
+
+    def _on_serving_changed(self, state: ServingState) -> None:
+        can_serve = state == "serving"
+        self._log.event("serving_changed", level="info" if can_serve else "warning", state=state)
+        self._http_server.state.set_serving(can_serve=can_serve)
 
     def _on_removed(self) -> None:
         """Stop the member and its event streams, and leave the admin API running."""

@@ -185,8 +185,12 @@ class Streams:
             stream.schedule_status(now_s)
 
     def abort_all(self) -> None:
-        """Abort all streams at shutdown. Drivers resume on another member with their cursors."""
+        """Abort all streams at shutdown, including those that are opened later."""
         self._stopping = True
+        self.abort_open()
+
+    def abort_open(self) -> None:
+        """Abort the open streams. Drivers resume on another member with their cursors."""
         for stream in list(self._open):
             stream.on_state_replaced()
 

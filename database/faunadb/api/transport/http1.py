@@ -59,6 +59,8 @@ _PIECE_BYTES = 4096
 _LINE_BYTES = 32  # overhead counted per header line, as in HTTP/2
 _ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # absolute-form (RFC 9112, 3.2.2)
 _THROTTLE_S = 0.002  # pause between reads of a rejected upload, to throttle its sender
+# The idle timeout while the member cannot serve. A busy client may be sending its next request.
+_UNABLE_IDLE_S = 1.0
 _STATUS_LINE_START = b"HTTP/1.1 "
 _PROBE_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0)  # one for each of those bytes
 _SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
@@ -543,7 +545,9 @@ class Http1:
         """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
         began = self._request_began_s if self._upload is None else self._upload.began_s
-        limits, is_idle = self._limits, now_s - self._idle_since_s > self._limits.idle_s
+        limits, is_moving = self._limits, self._state.unable_since_s is not None
+        idle_s_max = _UNABLE_IDLE_S if is_moving and not self._finished else limits.idle_s
+        is_idle = now_s - self._idle_since_s > idle_s_max
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
             self._transport.abort()
         elif began is not None and now_s - began > limits.request_s:

@@ -27,6 +27,9 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.net.listener import Listener, OnAuthenticated
 
 _SWEEP_S = 1.0
+# A member that cannot serve keeps its streams until load balancers have had time to remove it,
+# because drivers make only a few attempts to reconnect.
+_ABORT_STREAMS_AFTER_S = 3.0
 _WRITE_BUFFER_BYTES = 256 * 1024  # above this, backpressure pauses the connection
 
 
@@ -118,6 +121,9 @@ class HttpServer:
     def _sweep_once(self) -> None:
         now_s = self.state.now_s()
         self.state.tenants.clear()
+        unable_since_s = self.state.unable_since_s
+        if unable_since_s is not None and now_s - unable_since_s >= _ABORT_STREAMS_AFTER_S:
+            self.state.streams.abort_open()
         self.state.streams.sweep(now_s)
         self.state.failures.report_if_due()
         for connection in list(self._connections):

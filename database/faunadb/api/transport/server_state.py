@@ -50,6 +50,7 @@ class ServerState:
         self.durations = Histogram()
         self.queries = routes.queries
         self.closing = False  # keep serving, but ask each client to use a new connection
+        self.unable_since_s: float | None = None  # None while the member can serve queries
         self.draining = False  # finish the requests in flight, then close connections
         self.too_large = error_response(RequestTooLarge("Request entity is too large"))
         self.too_many = error_response(TooManyPending("Too many pending requests", retry_after_s=1))
@@ -93,7 +94,15 @@ class ServerState:
     def wants_reconnect(self, connected_s: float) -> bool:
         """Return whether a client that connected at `connected_s` should use a new connection."""
         age_s = self.limits.connection_age_s
-        return self.closing or (age_s is not None and self.now_s() - connected_s > age_s)
+        is_old = age_s is not None and self.now_s() - connected_s > age_s
+        return self.closing or is_old or self.unable_since_s is not None
+
+    def set_serving(self, *, can_serve: bool) -> None:
+        """Record whether the member can serve. While it cannot, its clients are moved away."""
+        if can_serve:
+            self.unable_since_s = None
+        elif self.unable_since_s is None:
+            self.unable_since_s = self.now_s()
 
     @property
     def unsent_bytes(self) -> int:

@@ -13,6 +13,8 @@ from typing import Literal
 
 import msgspec
 
+from faunadb.node.cluster.readiness import ServingState
+
 REPORT_FORMAT = 1
 
 
@@ -145,6 +147,9 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     leader_silent_ms: int | None
     applied: int
     commit: int
+    leader_commit: int = 0  # the highest commit index that a leader has reported
+    lag_ms: int = 0  # age of the oldest entry up to `leader_commit` that is not applied
+    serving: ServingState | None = None  # None in state "waiting"
     last: int
     last_term: int  # term of the entry at `last`; logs are compared by (last_term, last)
     open: bool

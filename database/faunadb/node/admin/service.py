@@ -48,7 +48,6 @@ CHANGE_TIMEOUT_S = 10.0
 TRANSFER_TIMEOUT_S = 2.0  # at least; two election timeouts if those are longer
 CLOCK_REPORTS_WAIT_S = 1.5  # every running voter reports its clock within this time
 POLL_S = 0.005
-READY_LAG_ENTRIES_MAX = 1000
 CATCH_UP_TIMEOUT_MS = 10_000
 _NULL_QUERY = b'{"query": "null"}'  # the cheapest read-only query
 _EMPTY_DIRECTORY = (
@@ -139,6 +138,9 @@ class MemberAdmin:
             leader_silent_ms=core.leader_silent_ticks * 10,
             applied=state.applied,
             commit=core.commit,
+            leader_commit=core.leader_commit,
+            lag_ms=round(member.readiness.lag_s * 1000),
+            serving=member.readiness.state,
             last=core.last.index,
             last_term=core.last.term,
             open=state.is_open,
@@ -310,10 +312,9 @@ class MemberAdmin:
             return "waiting"
         if self.removed:
             return "removed"
-        core = member.core
-        if core.commit - member.state.applied > READY_LAG_ENTRIES_MAX or not core.commit:
-            return "applying"
-        if core.configuration.value.peer(member.own_id) is None:
+        if member.readiness.state not in ("serving", "no_leader"):
+            return member.readiness.state
+        if member.core.configuration.value.peer(member.own_id) is None:
             return "not-in-configuration"
         return ""
 

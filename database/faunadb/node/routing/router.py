@@ -67,6 +67,7 @@ OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 
 # has led for this long. The delay doubles with each further leader.
 RESEND_DELAY_S = 1.0
 RESEND_DOUBLINGS_MAX = 5
+_BEHIND = "This member is behind the leader. Nothing was applied. Retry on a new connection."
 
 
 PointDone = Callable[[ReadPoint], None]
@@ -351,8 +352,11 @@ class Router:
             if pending.sent_to and is_lost(pending.sent_to):
                 self._retry(call)
 
-    def tick(self) -> None:
-        """Fail the queries that timed out, stop the cancelled ones, and retry the unsent ones."""
+    def tick(self, *, is_behind: bool = False) -> None:
+        """Fail the queries that timed out, stop the cancelled ones, and retry the unsent ones.
+
+        If this member `is_behind`, a read that timed out gets an error that drivers retry.
+        """
         now = self._clock.monotonic_s()
         self._unsent = [call for call in self._unsent if call in self._pending]
         self._read_batches = {  # A response can be lost without a disconnect.
@@ -366,9 +370,10 @@ class Router:
                 if now >= pending.hold_until_s:
                     self._finish(call, _unanswered_error(pending, now, "No leader is reachable."))
             elif now >= pending.deadline_s + OUTCOME_GRACE_S:
-                self._finish(
-                    call, _unanswered_error(pending, now, "The leader did not respond in time.")
-                )
+                error = _unanswered_error(pending, now, "The leader did not respond in time.")
+                if is_behind and pending.read_only:
+                    error = TooManyPending(_BEHIND, retry_after_s=1)
+                self._finish(call, error)
             elif pending.is_cancelled:
                 # This is repeated, because the query may not have reached a worker's queue yet.
                 if pending.sent_to == NO_MEMBER:

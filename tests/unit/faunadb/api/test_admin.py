@@ -298,9 +298,9 @@ async def test_only_probes_and_metrics_work_without_a_certificate(
     context = anonymous(folder)
     assert 200 == (await admin.call("GET", "/livez", context=context))[0]
     assert 200 == (await admin.call("GET", "/readyz", context=context))[0]
-    admin.administration.reason = "applying"
+    admin.administration.reason = "catching_up"
     status, body, _ = await admin.call("GET", "/readyz", context=context)
-    assert (503, b"applying\n") == (status, body)
+    assert (503, b"catching_up\n") == (status, body)
     assert 200 == (await admin.call("GET", "/metrics", context=context))[0]
     for path in ("/cluster", "/snapshot", "/nothing"):
         status, body, _ = await admin.call("GET", path, context=context)

@@ -469,3 +469,15 @@ def test_read_point_request_without_a_response_is_forgotten() -> None:
     member.advance_time(1)
 
     assert {} == member.router._read_batches
+
+
+@pytest.mark.parametrize(("body", "error"), [(READ, TooManyPending), (WRITE, OutcomeUnknown)])
+def test_member_that_is_behind_makes_only_reads_retryable(body: Body, error: type) -> None:
+    member = FakeMember()
+    member.submit(body)
+    member.router.flush_batch()
+
+    member.now_s += 11
+    member.router.tick(is_behind=True)
+
+    assert [error] == member.outcome_types()
