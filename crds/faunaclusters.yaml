@@ -803,6 +803,7 @@ spec:
                       description: >-
                         How long an updated member may take to become Ready. After this time the
                         rollout stops, and the member is rolled back to the last working pod template.
+                        The time that it spends catching up with the leader does not count.
                       type: string
                       default: 15m
                       maxLength: 16
@@ -1737,7 +1738,8 @@ spec:
                         type: string
                       state:
                         description: >-
-                          The member's state, such as Member, Starting, Waiting (to join), Unreachable,
+                          The member's state, such as Member, CatchingUp, DiskStalled, Isolated (cut
+                          off from the leader), Starting, Waiting (to join), Unreachable,
                           Unschedulable, Quarantined (its data directory is unusable), Removed,
                           NoPod or NoVolume, or the reason that its pod is not running, such as
                           ImagePullBackOff.

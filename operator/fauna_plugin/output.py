@@ -107,9 +107,10 @@ def has_stopped(cluster: Object) -> bool:
 
 
 def is_serving(pod: Object) -> bool:
-    """Return whether a pod is Ready and is not terminating."""
+    """Return whether a pod is Ready, is not terminating and is not cut off from the leader."""
     is_terminating = "deletionTimestamp" in pod["metadata"]
-    return not is_terminating and _condition(pod, "Ready").get("status") == "True"
+    is_cut_off = pod["metadata"].get("labels", {}).get("fauna.dev/serving") == "false"
+    return not (is_terminating or is_cut_off) and _condition(pod, "Ready").get("status") == "True"
 
 
 def progress(resource: Object) -> str:

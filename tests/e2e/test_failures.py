@@ -5,24 +5,38 @@ Each test checks the client history for linearizability and prints how long writ
 
 import contextlib
 import statistics
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+import httpx
 import pytest
+from fauna import fql
+from fauna.client import Client
+from fauna.errors import FaunaException
+from fauna.http.httpx_client import HTTPXClient
 
+from devcluster import deploy
 from devcluster.commands import wait_for
+from devcluster.deploy import Database
 from devcluster.paths import run_folder
 from kind_test_helpers.bad_disk import compile_shim, failing, slow
 from kind_test_helpers.faults import Faults
 from support.e2e.members import Members
+from support.e2e.services import Service
 from support.e2e.workload import Workload
+from support.process.driver_load import driver_load
 
 pytestmark = pytest.mark.e2e
 
 SLOW_SYNC_SECONDS = 1.0
+PEER_PORT = 7500
+MOVED_WITHIN_S = 15.0
 
 
 @contextlib.contextmanager
@@ -131,6 +145,90 @@ def test_writes_continue_when_leader_node_is_unresponsive(
             workload.run_until(writes=100)
     print(f"restarts before and after: {restarts} {members.restarts()}")
     assert before == members.uids()
+
+
+@pytest.mark.extended
+def test_drivers_leave_member_that_is_cut_off_from_its_peers(installed: Database) -> None:
+    """A follower is cut off, then the leader, and then so many members that there is no quorum."""
+    cluster, faults = installed.cluster, Faults.of(installed.cluster)
+    installed.create(deploy.manifest(cluster, services={"client": {"type": "NodePort"}}))
+    installed.await_ready()
+    members, service = Members(installed), Service(installed)
+    pods, before = {pod["metadata"]["name"] for pod in installed.pods()}, members.uids()
+    for role in ("follower", "leader"):
+        members.await_healthy()
+        wait_for("all endpoints", lambda: service.pods() == pods, seconds_max=60)
+        victim = members.leader() if role == "leader" else min(pods - {members.leader()})
+        with contextlib.ExitStack() as clients:
+            readers = [clients.enter_context(_reader(members, service.url())) for _ in range(12)]
+            with faults.closed(members.node(victim), PEER_PORT):
+                cut_at_s = time.monotonic()
+                wait_for("the removal", partial(_has_left, service, victim), seconds_max=60)
+                removed_s = time.monotonic() - cut_at_s
+                time.sleep(max(0.0, MOVED_WITHIN_S - removed_s))
+                with driver_load(
+                    service.url(), members.secret, "1", (50,), installed.ca_file()
+                ) as results:
+                    time.sleep(10)
+                assert pods == Service(installed, "-members").pods()
+                clients.close()
+        failed_s = [at_s - cut_at_s for reader in readers for at_s in reader.failed_at_s]
+        print(
+            f"{role}: removed after {removed_s:.1f} s; {len(failed_s)} queries failed,"
+            f" the last after {max(failed_s, default=0):.1f} s"
+        )
+        assert max(failed_s, default=0) < MOVED_WITHIN_S
+        assert all(reader.succeeded_at_s > cut_at_s + MOVED_WITHIN_S for reader in readers)
+        assert all(result.succeeded and not result.errors for result in results.values()), results
+
+    members.await_healthy()
+    first, second, _ = sorted(pods)
+    with faults.closed(members.node(first), PEER_PORT):
+        wait_for("the removal", partial(_has_left, service, first), seconds_max=60)
+        with faults.closed(members.node(second), PEER_PORT):
+            wait_for("all endpoints", lambda: service.pods() == pods, seconds_max=60)
+    members.await_healthy()
+    assert before == members.uids()
+
+
+def _has_left(service: Service, pod: str) -> bool:
+    return pod not in service.pods()
+
+
+@dataclass
+class _Reads:
+    """The times of one client's last successful query and of all its failed ones."""
+
+    succeeded_at_s: float = 0.0
+    failed_at_s: list[float] = field(default_factory=list)
+
+
+@contextlib.contextmanager
+def _reader(members: Members, url: str) -> Iterator[_Reads]:
+    """Read with the official driver and its default settings, on a connection of its own."""
+    reads, stop = _Reads(), threading.Event()
+
+    def read(client: Client) -> None:
+        while not stop.wait(0.2):
+            try:
+                client.query(fql("Collection.all().count()"))
+                reads.succeeded_at_s = time.monotonic()
+            except FaunaException:
+                reads.failed_at_s.append(time.monotonic())
+
+    tls = deploy.trusting(members.database.ca_file())
+    with (
+        httpx.Client(timeout=10, trust_env=False, verify=tls) as http,
+        ThreadPoolExecutor() as pool,
+    ):
+        client = Client(endpoint=url, secret=members.secret, http_client=HTTPXClient(http))
+        client.query(fql("1"))
+        running = pool.submit(read, client)
+        try:
+            yield reads
+        finally:
+            stop.set()
+        running.result()
 
 
 @pytest.mark.parametrize("outage_s", [10, pytest.param(60, marks=pytest.mark.extended)])

@@ -15,6 +15,7 @@ KIND = "FaunaCluster"
 CLUSTER = f"{GROUP}/cluster"
 MEMBER_ID = f"{GROUP}/member-id"
 ROLE = f"{GROUP}/role"
+SERVING = f"{GROUP}/serving"  # on a member's pod: "false" while it is cut off from the leader
 COMPONENT = f"{GROUP}/component"
 QUARANTINED = f"{GROUP}/quarantined"
 BACKUP = f"{GROUP}/backup"

@@ -43,6 +43,7 @@ class Pod(msgspec.Struct, frozen=True):
     incarnation: int = 1  # from its `--incarnation` argument; 0 if it has none
     node: str = ""
     role: str = ""  # value of the role label
+    serving: str = "true"  # value of the label that the client Services select; "" if it has none
     template_hash: str = ""
     unschedulable: str = ""  # the scheduler's message; "" unless the pod is unschedulable
     restarts: int = 0
@@ -52,6 +53,11 @@ class Pod(msgspec.Struct, frozen=True):
     exit_detail: str = ""
     problem: Problem | None = None  # why it is not running
     orphaned: bool = False  # has no owner, as after `kubectl delete --cascade=orphan`
+
+    @property
+    def is_in_service(self) -> bool:
+        """Whether the client Services send new connections to this pod."""
+        return self.ready and not self.deleting and self.serving == "true"
 
 
 class Pvc(msgspec.Struct, frozen=True):
@@ -174,6 +180,22 @@ class MemberResponse(msgspec.Struct, frozen=True):
     members: tuple[Progress, ...] | None = None
     drain: str | None = None  # "serving", "draining" or "drained"; None without a shutdown delay
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
+    serving: str | None = None  # such as "serving", "catching_up" or "no_leader"
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the member runs, but fails its readiness probe until it has caught up."""
+        return self.serving in ("catching_up", "disk_stalled")
+
+    @property
+    def missing_member_ids(self) -> frozenset[int]:
+        """The members that this leader cannot reach. Empty unless it is a confirmed leader."""
+        return frozenset(
+            member.id
+            for member in self.members or ()
+            if member.id != self.member_id
+            and (member.last_contact_ms is None or member.last_contact_ms > CONTACT_MS_MAX)
+        )
 
 
 class Watermark(msgspec.Struct, frozen=True, rename="camel"):
@@ -268,7 +290,8 @@ class Observed(msgspec.Struct, frozen=True):
     no_contact_s: Mapping[int, float] = {}  # how long the leader has been unable to reach a member
     node_gone_s: Mapping[int, float] = {}  # how long the node of a member's volume has been missing
     ready_s: Mapping[str, float] = {}  # how long a pod has been Ready, by pod UID
-    unready_s: Mapping[str, float] = {}  # how long a pod has not been Ready, by pod UID
+    # How long a pod has not been Ready, by pod UID, without the time that it spent catching up.
+    unready_s: Mapping[str, float] = {}
     since_leader_s: float | None = None  # time since a leader responded; None if none has yet
     leader_queried_at_s: float | None = None  # on the monotonic clock
     leaderless_s: float = 0.0  # how long this process has continuously observed no leader

@@ -9,9 +9,11 @@ def services(desired: Desired, *, read_replicas_only: bool = False) -> tuple[Man
     """Return the client, read, leader and headless Services.
 
     The read Service selects the read replicas if `read_replicas_only`, and otherwise all members.
+    The client and read Services leave out a member that is cut off from the leader.
     """
     members = {names.CLUSTER: desired.name, names.COMPONENT: "member"}
-    readers = {**members, names.ROLE: "learner"} if read_replicas_only else members
+    serving = {**members, names.SERVING: "true"}
+    readers = {**serving, names.ROLE: "learner"} if read_replicas_only else serving
     client = [_port("client", names.CLIENT_PORT)]
     headless = {
         "selector": members,
@@ -22,7 +24,7 @@ def services(desired: Desired, *, read_replicas_only: bool = False) -> tuple[Man
         "publishNotReadyAddresses": True,
     }
     return (
-        _service(desired, "client", {"selector": members, "ports": client}),
+        _service(desired, "client", {"selector": serving, "ports": client}),
         _service(desired, "read", {"selector": readers, "ports": client}),
         _service(
             desired, "leader", {"selector": members | {names.ROLE: "leader"}, "ports": client}
@@ -45,7 +47,8 @@ def disruption_budget(desired: Desired, voters: int) -> Manifest:
     """Return the PodDisruptionBudget, which keeps a majority of voters running during drains.
 
     It uses `minAvailable` because `maxUnavailable` is relative to the number of existing pods,
-    which shrinks when pods are lost.
+    which shrinks when pods are lost. A voter that is cut off from the leader is Ready, but does not
+    count.
     """
     return {
         "apiVersion": "policy/v1",
@@ -54,7 +57,7 @@ def disruption_budget(desired: Desired, voters: int) -> Manifest:
         "spec": {
             "minAvailable": quorum(max(voters, desired.spec.voters)),
             "selector": {
-                "matchLabels": {names.CLUSTER: desired.name},
+                "matchLabels": {names.CLUSTER: desired.name, names.SERVING: "true"},
                 "matchExpressions": [
                     {"key": names.ROLE, "operator": "In", "values": ["leader", "voter"]}
                 ],

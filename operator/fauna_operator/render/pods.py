@@ -30,7 +30,10 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
         "metadata": {
             "name": desired.member(member_id),
             "namespace": desired.namespace,
-            "labels": names.labels(desired, component="member", member_id=member_id),
+            "labels": {
+                **names.labels(desired, component="member", member_id=member_id),
+                names.SERVING: "true",
+            },
             "annotations": {names.TEMPLATE_HASH: template_hash(desired), **_restart(desired)},
             "ownerReferences": [names.owner(desired, controller=True)],
         },

@@ -603,7 +603,7 @@ def test_rotate_ca_waits_until_only_the_publish_period_remains(
     assert expected == rotation_progress(cluster, "1")
 
 
-def put_pod(plugin: Plugin, name: str, **metadata: str) -> None:
+def put_pod(plugin: Plugin, name: str, **metadata: object) -> None:
     status = {"conditions": [{"type": "Ready", "status": "True"}]}
     plugin.put(**{f"pods/{name}": {"metadata": {"name": name, **metadata}, "status": status}})
 
@@ -677,6 +677,8 @@ def test_destroy_needs_confirmation_and_a_majority_of_other_voters(plugin: Plugi
     confirmed = ("destroy", "orders", "orders-3", "--accept-data-loss")
     assert "not a majority" in str(plugin.run(*confirmed).exception)
     assert "still exists" in str(plugin.run("destroy", "orders", "--accept-data-loss").exception)
+    put_pod(plugin, "orders-2", labels={"fauna.dev/serving": "false"})
+    assert "not a majority" in str(plugin.run(*confirmed).exception)
     put_pod(plugin, "orders-2")
     assert "Nothing was changed" in plugin.run(*confirmed[:3]).output
     assert [] == writes(plugin)

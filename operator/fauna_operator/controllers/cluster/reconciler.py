@@ -6,7 +6,8 @@ conditions by the next reconcile.
 
 To spare the API server, a reconcile without actions caches its observation. While the
 `ChangeTracker` reports no change, later reconciles query only the members. This also applies while
-the cluster is blocked, which can last for days.
+the cluster is blocked, which can last for days. Between two idle reconciles, the leader alone is
+queried every `LEADER_POLL_S`, so that a member that is cut off soon leaves the client Services.
 
 Note: a cached observation is used only to confirm that there is nothing to do. Before any action or
 status write, the reconciler reads everything from Kubernetes again.
@@ -26,7 +27,11 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
-from fauna_operator.controllers.cluster.observe.observe import observe, requery_members
+from fauna_operator.controllers.cluster.observe.observe import (
+    is_leader_unchanged,
+    observe,
+    requery_members,
+)
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
@@ -45,6 +50,7 @@ from fauna_operator.runtime.writer import ResourceWriter
 log = logging.getLogger(__name__)
 
 IDLE_S = 15.0  # requeue delay when there is nothing to do
+LEADER_POLL_S = 3.0  # requeue delay for the leader polls between two idle reconciles
 WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
 ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
 # A ResourceQuota counts a deleted pod until its controller has caught up. A pod that exceeds the
@@ -85,6 +91,7 @@ class ClusterReconciler(Reconciler):
         super().__init__(kube, key, policy=policy)
         self._changes = changes
         self._cached: CachedObservation | None = None
+        self._due_at_s = 0.0  # until then, a poll of the leader can stand in for a reconcile
         self._clock = clock
         self._wall_clock = wall_clock
         self._members = members
@@ -110,9 +117,24 @@ class ClusterReconciler(Reconciler):
     async def reconcile(self) -> float | None:
         """Reconcile once. Returns the requeue delay in seconds, or None if the cluster is gone."""
         count = self._changes.count(self._key) if self._changes else None
-        requeue_after_s = await self._reconcile_from_cache(count)
-        if requeue_after_s is not None:
-            return requeue_after_s
+        cached, remaining_s = self._cached, self._due_at_s - self._clock()
+        if cached is not None and cached.count == count and remaining_s > 0:
+            if await is_leader_unchanged(self._members, cached.desired, cached.observed):
+                return min(remaining_s, LEADER_POLL_S)
+            self._cached = None
+        delay_s = await self._reconcile_from_cache(count)
+        if delay_s is None:
+            delay_s = await self._reconcile_from_api(count)
+        observed = self._cached.observed if self._cached is not None else None
+        has_followers = observed and observed.leader and len(observed.inventory.pods) > 1
+        if delay_s is None or delay_s <= LEADER_POLL_S or not has_followers:
+            self._due_at_s = 0.0
+            return delay_s
+        self._due_at_s = self._clock() + delay_s
+        return LEADER_POLL_S
+
+    async def _reconcile_from_api(self, count: int | None) -> float | None:
+        """Read everything from Kubernetes, write the status and act. Returns as `reconcile`."""
         self._cached = None
         resource = await self._read("FaunaCluster")
         if resource is None:

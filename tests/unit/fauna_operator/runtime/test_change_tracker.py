@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
+from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
-from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
+from fauna_operator.controllers.cluster.reconciler import IDLE_S, LEADER_POLL_S, ClusterReconciler
 from fauna_operator.manager.event_handler import ALL_CLUSTERS, EventHandler
-from fauna_operator.model import names
+from fauna_operator.model import MemberResponse, names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, LIST_AGE_S_MAX, ChangeTracker
 from fauna_operator.runtime.workqueue import WorkQueue
 from support.k8s.fake_cluster import (
@@ -35,6 +36,15 @@ class ReadCountingEnvironment(ClusterEnvironment):
     """An environment that counts reads from its API server."""
 
     read_count: int = 0
+    status_count: int = 0
+    cut_off: int = 0  # a running member that the leader cannot reach
+
+    def alive(self) -> set[int]:
+        return super().alive() - {self.cut_off}
+
+    async def get_status(self, address: Address) -> MemberResponse:
+        self.status_count += 1
+        return await super().get_status(address)
 
     def _begin_read(self) -> None:
         self.read_count += 1
@@ -76,7 +86,7 @@ def idle_reconciler(
 ) -> ClusterReconciler:
     """Return a reconciler that has run once and found nothing to do."""
     cluster = ClusterReconciler(env, env, KEY, changes=changes, clock=clock)
-    assert IDLE_S == asyncio.run(cluster.reconcile())
+    assert (LEADER_POLL_S if env.leader() else IDLE_S) == asyncio.run(cluster.reconcile())
     return cluster
 
 
@@ -124,6 +134,51 @@ def test_quorum_loss_is_detected_without_kubernetes_event(
     assert "True" != conditions(env)["Available"][0]
 
 
+def test_only_the_leader_is_polled_between_idle_reconciles(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
+) -> None:
+    cluster, counts = idle_reconciler(env, changes, clock), []
+
+    for _ in range(10):
+        clock.now_s += LEADER_POLL_S
+        env.status_count = 0
+        assert 0 == read_count(env, cluster)
+        counts.append(env.status_count)
+
+    assert [1, 1, 1, 1, 3] * 2 == counts
+
+
+@pytest.mark.parametrize("member_id", [1, 2], ids=["leader", "follower"])
+def test_isolated_member_leaves_and_rejoins_the_services_at_the_next_poll(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock, member_id: int
+) -> None:
+    def selected(kind: str, name: str) -> list[int]:
+        selector = env.objects[kind, name]["spec"]["selector"]
+        wanted = selector.get("matchLabels", selector).items()
+        pods = {number: env.objects["Pod", f"{NAME}-{number}"] for number in (1, 2, 3)}
+        return [n for n, pod in pods.items() if wanted <= pod["metadata"]["labels"].items()]
+
+    cluster, others = idle_reconciler(env, changes, clock), sorted({1, 2, 3} - {member_id})
+    env.cut_off = member_id
+    clock.now_s += LEADER_POLL_S
+    asyncio.run(cluster.reconcile())
+
+    assert others == selected("Service", NAME)
+    assert others == selected("Service", f"{NAME}-read")
+    assert others == selected("PodDisruptionBudget", NAME)
+    assert [1, 2, 3] == selected("Service", f"{NAME}-members")
+
+    asyncio.run(converge(env, cluster))
+    status = env.objects[names.KIND, NAME]["status"]
+    assert "Isolated" == status["members"][member_id - 1]["state"]
+    assert ("False", "MembersNotReady") == conditions(env)["Ready"]
+
+    env.cut_off = 0
+    clock.now_s += LEADER_POLL_S
+    asyncio.run(cluster.reconcile())
+    assert [1, 2, 3] == selected("Service", NAME)
+
+
 def test_reconciler_rereads_before_acting(
     env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
@@ -134,6 +189,7 @@ def test_reconciler_rereads_before_acting(
     env._bump_version(resource)
     written = len(env.log)
     env.voters.pop(3)
+    clock.now_s += IDLE_S
 
     asyncio.run(cluster.reconcile())
 

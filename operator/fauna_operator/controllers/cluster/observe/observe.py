@@ -105,6 +105,21 @@ async def requery_members(
     return observed.without_stale_incarnations()
 
 
+async def is_leader_unchanged(members: AdminApi, desired: Desired, observed: Observed) -> bool:
+    """Query only the leader. Return whether it still leads and reaches the same members."""
+    before = observed.leader
+    pod = observed.pod(before.member_id) if before is not None else None
+    if before is None or pod is None:
+        return False
+    try:
+        after = await members.get_status(
+            Address(pod.member_id, pod.ip, desired.host(pod.member_id))
+        )
+    except OperatorError:
+        return False
+    return after.configuration is not None and after.missing_member_ids == before.missing_member_ids
+
+
 async def _read_restore_requests(
     kube: KubernetesReader, desired: Desired, inventory: Inventory
 ) -> tuple[RestoreRequest, ...]:

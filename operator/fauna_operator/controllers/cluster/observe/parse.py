@@ -60,6 +60,7 @@ def pod(item: Object) -> Pod | None:
         incarnation=_incarnation(item),
         node=item.get("spec", {}).get("nodeName", ""),
         role=metadata.get("labels", {}).get(names.ROLE, ""),
+        serving=metadata.get("labels", {}).get(names.SERVING, ""),
         template_hash=annotation(item, names.TEMPLATE_HASH),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
         restarts=container.get("restartCount", 0),

@@ -14,7 +14,6 @@ from typing import Any, TypeVar
 import msgspec
 
 from fauna_operator.model import Observed, Watermark
-from fauna_operator.model.observed import CONTACT_MS_MAX
 
 REJECTION_TTL_S = 60.0  # an object that the API server rejected is retried after this long
 GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
@@ -47,6 +46,8 @@ class Timers:
             self._responded_at.setdefault(member_id, now_s)
         if self._observed_at is None or now_s - self._observed_at > GAP_S_MAX:
             self._started_at.clear()
+        else:
+            self._discount_catching_up(observed, now_s - self._observed_at)
         self._observed_at = now_s
         self._rejections = {
             key: (message, expiry_s)
@@ -81,6 +82,17 @@ class Timers:
             watermarks=self._advance_watermarks(observed),
             rejections={key: message for key, (message, _) in self._rejections.items()},
         )
+
+    def _discount_catching_up(self, observed: Observed, elapsed_s: float) -> None:
+        """Pause the unready timer of each member that is behind, so that it is never overdue.
+
+        The timer is not reset, because a member that keeps crashing is behind after every start.
+        """
+        started_at = self._started_at.get("unready", {})
+        for pod in observed.inventory.pods:
+            response = observed.responses.get(pod.member_id)
+            if response is not None and response.is_behind and pod.uid in started_at:
+                started_at[pod.uid] += elapsed_s
 
     def _leaderless_s(self, observed: Observed, now_s: float) -> float:
         has_leader = any(response.role == "leader" for response in observed.responses.values())
@@ -130,12 +142,7 @@ class Timers:
         leader = observed.leader
         if leader is None:
             return set(self._started_at.get("no_contact", ()))
-        return {
-            member.id
-            for member in leader.members or ()
-            if member.id != leader.member_id
-            and (member.last_contact_ms is None or member.last_contact_ms > CONTACT_MS_MAX)
-        }
+        return set(leader.missing_member_ids)
 
     def _durations(
         self, timer: str, active: Collection[Subject], now_s: float

@@ -78,6 +78,8 @@ RULES = (
     # Runs early, so that no other operation delays the revocation of a leaked secret.
     Rule("rotate_root_secret", root_secret.rotate_root_secret),
     Rule("hibernate", hibernation.hibernate, "Hibernate", "Hibernating", polls=False),
+    # Runs without a leader, and before any rule that can wait for a long time.
+    Rule("route_clients", resources.route_clients),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),
     # These two run without a leader, because an expired CA may be the reason that there is none.

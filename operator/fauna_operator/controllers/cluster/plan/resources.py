@@ -32,7 +32,14 @@ from fauna_operator.model.actions import Event
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
-from fauna_operator.model.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
+from fauna_operator.model.names import (
+    DELETE_AFTER,
+    NONCE,
+    QUARANTINED,
+    ROLE,
+    SERVING,
+    TEMPLATE_HASH,
+)
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import SIDECAR_NOT_READY
 from fauna_operator.render import (
@@ -47,6 +54,7 @@ from fauna_operator.render import (
 from fauna_operator.render.network_policy import network_policy, network_policy_name
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
+LEADERLESS_S_MAX = 5.0  # a member stays out of the client Services during a shorter election
 CANNOT_START = frozenset(
     {
         "CrashLoopBackOff",
@@ -129,8 +137,7 @@ def _has_read_replica(view: View) -> bool:
     learners = {peer.id for peer in configuration.learners} if configuration else set()
     return view.desired.spec.read_replicas > 0 and any(
         pod.role == "learner"
-        and pod.ready
-        and not pod.deleting
+        and pod.is_in_service
         and pod.template_hash == target_hash
         and (
             configuration is None or (pod.member_id in learners and view.in_contact(pod.member_id))
@@ -306,6 +313,32 @@ def _is_stuck(view: View, pod: Pod) -> bool:
     ):
         return False  # member health is briefly unknown, which is not the same as unhealthy
     return not pod.ready and view.overdue(pod) and not view.healthy(pod.member_id)
+
+
+def route_clients(view: View) -> Outcome:
+    """Take a member that the leader cannot reach out of the client Services, and put it back.
+
+    Such a member stays Ready, because it cannot distinguish its isolation from a lost quorum.
+    """
+    actions = []
+    for pod in view.observed.inventory.pods:
+        is_cut_off = _is_cut_off(view, pod)
+        value = "false" if is_cut_off else "true"
+        if pod.serving != value and not pod.deleting:
+            why = "the leader cannot reach it" if is_cut_off else "back in the client Services"
+            actions.append(_annotate(pod, labels={SERVING: value}, why=why))
+    return Outcome(tuple(actions))
+
+
+def _is_cut_off(view: View, pod: Pod) -> bool:
+    leader, was_cut_off = view.observed.leader, pod.serving == "false"
+    if leader is None:
+        return was_cut_off and view.observed.leaderless_s < LEADERLESS_S_MAX
+    if pod.member_id in leader.missing_member_ids:
+        return was_cut_off or pod.ready
+    # A new leader reports every member as in contact at first.
+    progress = view.observed.progress(pod.member_id)
+    return was_cut_off and progress is not None and not progress.match
 
 
 def ensure_labels(view: View) -> Outcome:

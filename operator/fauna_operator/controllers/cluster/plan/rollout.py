@@ -4,9 +4,10 @@ Pods are updated one at a time: broken pods first, then learners, then followers
 last. The next pod is deleted only after the previous one has caught up and has been Ready for
 `minReadySeconds`.
 
-If a member does not become Ready in time, the rollout stops. The template is recorded as failed and
-that member returns to the last good template. The other members stay as they are until the spec
-changes. `spec.restartedAt` is part of the template, so a rolling restart is also a retry.
+If a member does not become Ready in time, the rollout stops. The time that it spends catching up
+does not count. The template is recorded as failed and that member returns to the last good
+template. The other members stay as they are until the spec changes. `spec.restartedAt` is part of
+the template, so a rolling restart is also a retry.
 
 The ConfigMap `{cluster}-template` holds the hash of the failed template and the spec of the last
 good one. The spec is sufficient because a golden test ensures that later operator releases render
@@ -175,8 +176,10 @@ def _feature_level(view: View) -> int:
 
 
 def _is_outdated(view: View, pod: Pod, target_hash: str) -> bool:
-    """Return whether a pod needs an update. A Ready pod may stay on a template that failed."""
-    tolerated = view.template_failed and pod.ready and pod.template_hash == view.desired_hash
+    """Return whether a pod needs an update. A working pod may stay on a template that failed."""
+    response = view.observed.responses.get(pod.member_id)
+    works = pod.ready or (response is not None and response.is_behind and not view.overdue(pod))
+    tolerated = view.template_failed and works and pod.template_hash == view.desired_hash
     return pod.template_hash != target_hash and not tolerated
 
 

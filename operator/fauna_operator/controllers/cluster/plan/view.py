@@ -30,7 +30,7 @@ from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import template_hash
 from fauna_operator.render.customize import KINDS, template_error
 
-LAG_ENTRIES_MAX = 1_000  # same limit as the member's readiness probe
+LAG_ENTRIES_MAX = 1_000  # a member that lacks more of the leader's log is not healthy
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
 NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
 EMPTY_VOLUME = "its volume is empty"
@@ -207,8 +207,8 @@ class View:
             return EMPTY_VOLUME if expected_nonce or peer in self.configuration.voters else ""
         if response is not None and expected_nonce and response.nonce not in (expected_nonce, None):
             return "its volume holds a different data directory"
-        stopped = response is None and pod is not None and not pod.ready
-        if stopped and pod is not None and pod.exit_code == EXIT_IDENTITY:
+        stopped = response is None and not self.in_contact(peer.id)
+        if stopped and pod is not None and not pod.ready and pod.exit_code == EXIT_IDENTITY:
             return (
                 pod.exit_detail or pod.exit_reason if pod.exit_reason in CORRUPTION_REASONS else ""
             )

@@ -192,7 +192,7 @@ def _drain_blocked(desired: Desired, observed: Observed) -> dict[str, ConditionS
         return {}
     cordoned = {node.name for node in observed.inventory.nodes or () if node.cordoned}
     pods = [observed.pod(peer.id) for peer in configuration.voters]
-    ready = [pod for pod in pods if pod is not None and pod.ready and not pod.deleting]
+    ready = [pod for pod in pods if pod is not None and pod.is_in_service]
     held = next((pod for pod in ready if pod.node in cordoned), None)
     if held is None or len(ready) > quorum(max(len(pods), desired.spec.voters)):
         return {}
@@ -275,7 +275,7 @@ def _ready(
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
     pods = [pod for peer in members if (pod := observed.pod(peer.id)) is not None]
-    unready = [pod.name for pod in pods if not pod.ready or pod.deleting]
+    unready = [pod.name for pod in pods if not pod.is_in_service]
     if unready:
         return "False", "MembersNotReady", f"pods not ready: {', '.join(unready)}"
     if len(pods) < desired.spec.replicas:

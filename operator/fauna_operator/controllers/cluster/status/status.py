@@ -31,6 +31,7 @@ Status = dict[str, Any]
 
 # Conditions that the archive controller writes. They are copied unchanged.
 FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy"})
+BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled"}
 UNOBSERVED = "Unobserved"
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
 WATERMARK_INTERVAL_LEADERLESS_S = 5.0
@@ -222,7 +223,9 @@ def _member_state(observed: Observed, member_id: int) -> str:
     if pod is None:
         return "NoPod" if observed.pvc(member_id) else "NoVolume"
     if response is not None:
-        return {"waiting": "Waiting", "member": "Member", "removed": "Removed"}.get(
+        member = "Isolated" if pod.serving == "false" else "Member"
+        member = BEHIND_STATES.get(response.serving or "", member)
+        return {"waiting": "Waiting", "member": member, "removed": "Removed"}.get(
             response.state, response.state
         )
     if pod.exit_code == 78:  # EX_CONFIG: the data directory is corrupt or has the wrong identity

@@ -87,6 +87,13 @@
   pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   blocked: [RolloutStuck]
+- name: failed rollout - an updated member is not restarted while it catches up
+  templates: {good: GOOD, failed: HASH}
+  pvcs: [1, 2, 3]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false}, {member_id: 3, template_hash: GOOD}]
+  voters: [1, 2, 3]
+  behind: [2]
+  blocked: [RolloutStuck]
 - name: failed rollout - missing pod is recreated from the last good template
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]

@@ -129,3 +129,17 @@ def test_readiness_is_timed_per_pod_uid() -> None:
     )
     assert [({"a": 0.0}, {}), ({"a": 10.0}, {}), ({}, {"a": 0.0}), ({}, {"a": 15.0})] == found
     assert {"b": 0.0} == again.ready_s
+
+
+@pytest.mark.parametrize("serving", ["catching_up", "disk_stalled"])
+def test_time_spent_behind_does_not_count_as_unready(serving: str) -> None:
+    """Otherwise it would fail a rollout. A member that keeps crashing still becomes overdue."""
+    timers, inventory = Timers(), Inventory(pods=(Pod(2, "orders-2", "p2", "1"),))
+    behind = {2: MemberResponse("member", ID, 1, 2, serving=serving)}
+
+    durations = [
+        timers.update(observed(inventory=inventory, responses=responses), 10.0 * step).unready_s
+        for step, responses in enumerate([{}, {}, behind, behind, behind, {}])
+    ]
+
+    assert [0, 10, 10, 10, 10, 20] == [each["p2"] for each in durations]

@@ -7,7 +7,8 @@ is healthy. The main keys are:
 - `voters`, `learners`: the committed configuration, reported by `leader` (by default the first
   voter).
 - `unreachable`, `behind`, `waiting`: members that do not respond, have not caught up, or have an
-  empty data directory.
+  empty data directory. Their Ready pods have already left the client Services.
+- `silent`: members that respond to the leader but not to the operator.
 - `identity`, `map`: overrides of the cluster identity in the status and in the ConfigMap.
 - `*_s`: durations in seconds, by member ID.
 - `ca`: "none", or the fields of the CA Secret that differ. `left_days` is its remaining life.
@@ -110,7 +111,7 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         status_identity=identity,
         config_map_identity=stored,
         config_map_version="1" if stored else "",
-        responses=_responses(case),
+        responses={k: v for k, v in _responses(case).items() if k not in case.get("silent", ())},
         query_errors=dict.fromkeys(case.get("unreachable", []), "no response"),
         learner_stalled_s=case.get("learner_stalled_s", {}),
         no_contact_s=case.get("no_contact_s", {}),
@@ -119,6 +120,7 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         | {f"p{member_id}": s for member_id, s in case.get("ready_s", {}).items()},
         unready_s={f"p{member_id}": s for member_id, s in case.get("unready_s", {}).items()},
         since_leader_s=case.get("since_leader_s"),
+        leaderless_s=case.get("leaderless_s", 0.0),
         status=case.get("status", {}),
         new_cluster_id=ID,
     )
@@ -235,7 +237,10 @@ def _pod(given: Any, case: dict[str, Any], desired: Desired) -> Pod:
     overrides = given if isinstance(given, dict) else {"member_id": given}
     member_id = overrides["member_id"]
     role = "voter" if member_id in case.get("voters", []) else "learner"
+    leader = _responses(case).get(_leader(case))
+    is_missing = leader is not None and member_id in leader.missing_member_ids
     base = {
+        "serving": "false" if is_missing and overrides.get("ready", True) else "true",
         "name": desired.member(member_id),
         "uid": f"p{member_id}",
         "resource_version": "1",
@@ -286,6 +291,7 @@ def _responses(case: dict[str, Any]) -> dict[int, MemberResponse]:
                 1,
                 member_id,
                 nonce=f"n{member_id}",
+                serving="catching_up" if member_id in case.get("behind", ()) else "serving",
                 certificates=LoadedCertificates(loaded, _ca(case).trusted),
             )
     leader = _leader(case)
