@@ -96,6 +96,7 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 40
+                      pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                 storage:
                   description: >-
                     Where to store the backup. Set exactly one of `s3`, `gcs`, `azure` and `pvc`. If
@@ -116,6 +117,7 @@ spec:
                           type: string
                           minLength: 3
                           maxLength: 63
+                          pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                         prefix:
                           description: >-
                             The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
@@ -129,6 +131,7 @@ spec:
                           default: us-east-1
                           minLength: 1
                           maxLength: 64
+                          pattern: '^[-A-Za-z0-9_.]*$'
                         endpoint:
                           description: >-
                             The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
@@ -171,6 +174,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                             key:
                               description: >-
                                 The key in the Secret that holds the certificates in PEM format.
@@ -178,6 +182,7 @@ spec:
                               default: ca.crt
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[-._a-zA-Z0-9]+$'
                     gcs:
                       description: A bucket in Google Cloud Storage.
                       type: object
@@ -188,6 +193,7 @@ spec:
                           type: string
                           minLength: 3
                           maxLength: 222
+                          pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                         prefix:
                           description: >-
                             The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
@@ -228,6 +234,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                             key:
                               description: >-
                                 The key in the Secret that holds the certificates in PEM format.
@@ -235,6 +242,7 @@ spec:
                               default: ca.crt
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[-._a-zA-Z0-9]+$'
                     azure:
                       description: A container in Azure Blob Storage.
                       type: object
@@ -245,11 +253,13 @@ spec:
                           type: string
                           minLength: 3
                           maxLength: 24
+                          pattern: '^[a-z0-9]+$'
                         container:
                           description: The name of the container, which must already exist.
                           type: string
                           minLength: 3
                           maxLength: 63
+                          pattern: '^[-$a-z0-9]+$'
                         prefix:
                           description: >-
                             The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
@@ -289,6 +299,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                             key:
                               description: >-
                                 The key in the Secret that holds the certificates in PEM format.
@@ -296,6 +307,7 @@ spec:
                               default: ca.crt
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[-._a-zA-Z0-9]+$'
                     pvc:
                       description: >-
                         An existing PersistentVolumeClaim (PVC) that the backup and restore Jobs
@@ -308,6 +320,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
+                          pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                         subPath:
                           description: >-
                             A relative directory within the volume. If empty, the root of the

@@ -182,6 +182,8 @@ spec:
                       maxItems: 8
                       items:
                         type: string
+                        maxLength: 253
+                        pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                 storage:
                   description: >-
                     The persistent volume of each member. Ephemeral storage is not supported.
@@ -230,6 +232,8 @@ spec:
                         default StorageClass and existing volumes are kept.
                       type: string
                       minLength: 1
+                      maxLength: 253
+                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                     volumePolicy:
                       description: How the volumes of removed members are handled.
                       type: object
@@ -316,6 +320,8 @@ spec:
                       type: string
                       default: topology.kubernetes.io/zone
                       minLength: 1
+                      maxLength: 317
+                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$'
                     nodeSelector:
                       description: The labels that a node must have to run a member.
                       type: object
@@ -334,6 +340,8 @@ spec:
                       description: The PriorityClass of the member pods.
                       type: string
                       default: ''
+                      maxLength: 253
+                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                 podTemplates:
                   description: >-
                     Partial pods that are merged into the pods that the operator creates. The key
@@ -640,11 +648,13 @@ spec:
                             Secret `<cluster>-root`.
                           type: string
                           default: ''
+                          maxLength: 253
                           pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
                         key:
                           description: The key within the Secret.
                           type: string
                           default: secret
+                          maxLength: 253
                           pattern: ^[-._a-zA-Z0-9]+$
                     rootSecretOverlap:
                       description: >-
@@ -868,6 +878,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -881,6 +892,7 @@ spec:
                                   default: us-east-1
                                   minLength: 1
                                   maxLength: 64
+                                  pattern: '^[-A-Za-z0-9_.]*$'
                                 endpoint:
                                   description: >-
                                     The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
@@ -926,6 +938,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -934,6 +947,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             gcs:
                               description: A bucket in Google Cloud Storage.
                               type: object
@@ -944,6 +958,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 222
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -985,6 +1000,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -993,6 +1009,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             azure:
                               description: A container in Azure Blob Storage.
                               type: object
@@ -1003,11 +1020,13 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 24
+                                  pattern: '^[a-z0-9]+$'
                                 container:
                                   description: The name of the container, which must already exist.
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[-$a-z0-9]+$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -1048,6 +1067,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -1056,6 +1076,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             pvc:
                               description: >-
                                 An existing PersistentVolumeClaim (PVC) that the backup and restore
@@ -1068,6 +1089,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 subPath:
                                   description: >-
                                     A relative directory within the volume. If empty, the root
@@ -1126,6 +1148,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 100
+                          pattern: '^[A-Za-z0-9][-A-Za-z0-9._]*$'
                         manifestSHA256:
                           description: >-
                             Refuse the backup unless its manifest has this digest, which is
@@ -1219,6 +1242,7 @@ spec:
                               type: string
                               minLength: 3
                               maxLength: 63
+                              pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                             prefix:
                               description: >-
                                 The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
@@ -1232,6 +1256,7 @@ spec:
                               default: us-east-1
                               minLength: 1
                               maxLength: 64
+                              pattern: '^[-A-Za-z0-9_.]*$'
                             endpoint:
                               description: >-
                                 The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
@@ -1276,6 +1301,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 key:
                                   description: >-
                                     The key in the Secret that holds the certificates in PEM format.
@@ -1283,6 +1309,7 @@ spec:
                                   default: ca.crt
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[-._a-zA-Z0-9]+$'
                         gcs:
                           description: A bucket in Google Cloud Storage.
                           type: object
@@ -1293,6 +1320,7 @@ spec:
                               type: string
                               minLength: 3
                               maxLength: 222
+                              pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                             prefix:
                               description: >-
                                 The key prefix. A backup is stored under `<prefix>/<cluster
@@ -1334,6 +1362,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 key:
                                   description: >-
                                     The key in the Secret that holds the certificates in PEM format.
@@ -1341,6 +1370,7 @@ spec:
                                   default: ca.crt
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[-._a-zA-Z0-9]+$'
                         azure:
                           description: A container in Azure Blob Storage.
                           type: object
@@ -1351,11 +1381,13 @@ spec:
                               type: string
                               minLength: 3
                               maxLength: 24
+                              pattern: '^[a-z0-9]+$'
                             container:
                               description: The name of the container, which must already exist.
                               type: string
                               minLength: 3
                               maxLength: 63
+                              pattern: '^[-$a-z0-9]+$'
                             prefix:
                               description: >-
                                 The key prefix. A backup is stored under `<prefix>/<cluster
@@ -1396,6 +1428,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 key:
                                   description: >-
                                     The key in the Secret that holds the certificates in PEM format.
@@ -1403,6 +1436,7 @@ spec:
                                   default: ca.crt
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[-._a-zA-Z0-9]+$'
                         pvc:
                           description: >-
                             An existing PersistentVolumeClaim (PVC) that the backup and restore
@@ -1415,6 +1449,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                             subPath:
                               description: >-
                                 A relative directory within the volume. If empty, the root of

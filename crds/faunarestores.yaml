@@ -107,6 +107,7 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
+                      pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                     external:
                       description: >-
                         The backups in a storage location. No FaunaBackup or running cluster is
@@ -135,6 +136,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -148,6 +150,7 @@ spec:
                                   default: us-east-1
                                   minLength: 1
                                   maxLength: 64
+                                  pattern: '^[-A-Za-z0-9_.]*$'
                                 endpoint:
                                   description: >-
                                     The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
@@ -193,6 +196,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -201,6 +205,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             gcs:
                               description: A bucket in Google Cloud Storage.
                               type: object
@@ -211,6 +216,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 222
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -252,6 +258,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -260,6 +267,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             azure:
                               description: A container in Azure Blob Storage.
                               type: object
@@ -270,11 +278,13 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 24
+                                  pattern: '^[a-z0-9]+$'
                                 container:
                                   description: The name of the container, which must already exist.
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[-$a-z0-9]+$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -315,6 +325,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -323,6 +334,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             pvc:
                               description: >-
                                 An existing PersistentVolumeClaim (PVC) that the backup and restore
@@ -335,6 +347,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 subPath:
                                   description: >-
                                     A relative directory within the volume. If empty, the root
@@ -393,6 +406,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 100
+                          pattern: '^[A-Za-z0-9][-A-Za-z0-9._]*$'
                         manifestSHA256:
                           description: >-
                             Refuse the backup unless its manifest has this digest, which is
@@ -417,6 +431,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
+                          pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                         auto:
                           description: Choose the reachable member with the most complete log.
                           type: boolean
@@ -458,6 +473,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 40
+                          pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                         safetyBackup:
                           description: >-
                             Back up the current data before replacing it. Set it to false if the
@@ -475,6 +491,7 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 40
+                          pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                         spec:
                           description: The spec of the new FaunaCluster, without `bootstrap`.
                           type: object
@@ -505,6 +522,8 @@ spec:
                         the wrong cluster.
                       type: string
                       default: ''
+                      maxLength: 64
+                      pattern: '^[-A-Za-z0-9]*$'
                     acceptDataLoss:
                       description: >-
                         Must be true, to acknowledge that writes after the restore point are lost.

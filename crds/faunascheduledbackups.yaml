@@ -193,6 +193,7 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 40
+                              pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'
                         storage:
                           description: >-
                             Where to store the backup. Set exactly one of `s3`, `gcs`, `azure` and
@@ -214,6 +215,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -227,6 +229,7 @@ spec:
                                   default: us-east-1
                                   minLength: 1
                                   maxLength: 64
+                                  pattern: '^[-A-Za-z0-9_.]*$'
                                 endpoint:
                                   description: >-
                                     The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
@@ -272,6 +275,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -280,6 +284,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             gcs:
                               description: A bucket in Google Cloud Storage.
                               type: object
@@ -290,6 +295,7 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 222
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -331,6 +337,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -339,6 +346,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             azure:
                               description: A container in Azure Blob Storage.
                               type: object
@@ -349,11 +357,13 @@ spec:
                                   type: string
                                   minLength: 3
                                   maxLength: 24
+                                  pattern: '^[a-z0-9]+$'
                                 container:
                                   description: The name of the container, which must already exist.
                                   type: string
                                   minLength: 3
                                   maxLength: 63
+                                  pattern: '^[-$a-z0-9]+$'
                                 prefix:
                                   description: >-
                                     The key prefix. A backup is stored under `<prefix>/<cluster
@@ -394,6 +404,7 @@ spec:
                                       type: string
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                     key:
                                       description: >-
                                         The key in the Secret that holds the certificates in PEM
@@ -402,6 +413,7 @@ spec:
                                       default: ca.crt
                                       minLength: 1
                                       maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
                             pvc:
                               description: >-
                                 An existing PersistentVolumeClaim (PVC) that the backup and restore
@@ -414,6 +426,7 @@ spec:
                                   type: string
                                   minLength: 1
                                   maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
                                 subPath:
                                   description: >-
                                     A relative directory within the volume. If empty, the root

@@ -34,6 +34,10 @@ class CreateRefused(Refused):
     reason = "CreateRefused"
 
 
+class InvalidName(Refused):
+    """A value is not a valid name or label, so no request that contains it is sent."""
+
+
 class NameConflict(Refused):
     """An object that does not belong to the resource has a name that the operator needs."""
 
@@ -41,7 +45,7 @@ class NameConflict(Refused):
 
 
 class NotAllowed(Refused):
-    """The administrator does not allow an image or a store that the resource names."""
+    """The resource names a forbidden image or store, or leads to another namespace."""
 
     reason = "NotAllowed"
 

@@ -57,8 +57,7 @@ async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Pro
     if status.get("readyReplicas"):
         return None
     labels = deployment["spec"]["selector"]["matchLabels"]
-    selector = ",".join(f"{key}={value}" for key, value in labels.items())
-    pods = await kube.find("Pod", metadata["namespace"], selector)
+    pods = await kube.find("Pod", metadata["namespace"], labels)
     return await diagnose_pod(kube, max(pods, key=_created)) if pods else None
 
 

@@ -3,7 +3,8 @@
 Invariants:
 - Reads are never served from a cache, because acting on a stale list can destroy data.
 - A delete carries the UID and resourceVersion that were observed.
-- Every call has a timeout.
+- Every call has a timeout, and every response has a size limit.
+- Every name and label is validated before it becomes part of a path or a selector.
 - Responses are rejected while the local clock differs too much from the API server's.
 
 Note: `kubernetes.aio.dynamic` normally discovers every API of the server at startup. This module
@@ -11,6 +12,7 @@ skips discovery by calling its `request` method with the fixed paths in `PATHS`.
 """
 
 import asyncio
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
@@ -24,8 +26,9 @@ from kubernetes.aio.dynamic import DynamicClient
 from kubernetes.aio.dynamic.exceptions import DynamicApiError
 from yaml import YAMLError
 
-from fauna_operator.errors import Refused, Stale, Unreachable, error_message
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.clients.responses import read_body
+from fauna_operator.errors import InvalidName, Refused, Stale, Unreachable, error_message
+from fauna_operator.model.objects import Labels, Manifest, Object
 
 TIMEOUT_S = 10.0
 # One reconcile makes about ten reads in parallel, and an open TLS connection was measured at 200
@@ -33,6 +36,13 @@ TIMEOUT_S = 10.0
 CALLS_MAX = 16
 CONNECTIONS_MAX = 2 * CALLS_MAX  # leader election has its own `Kube`, with its own slots
 CLOCK_SKEW_S_MAX = 1_800.0  # half of pki.BACKDATED
+# The users of a namespace decide how large its lists are. Nodes and PersistentVolumes, and the
+# resync of an operator that watches all namespaces, grow with the Kubernetes cluster.
+NAMESPACED_BYTES_MAX = 16 * 1024 * 1024
+GLOBAL_BYTES_MAX = 256 * 1024 * 1024
+NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
+LABEL_VALUE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")  # also fits a UID
+LABEL_KEY = re.compile(f"({NAME.pattern}/)?{LABEL_VALUE.pattern}")
 FIELD_MANAGER = "fauna-operator"
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 PATHS = {
@@ -65,8 +75,8 @@ class KubernetesReader(Protocol):
         """Return the current object, or None if it does not exist."""
         ...
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> Sequence[Object]:
-        """List objects by label selector. Use "" for all namespaces or a cluster-scoped kind."""
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
+        """List the objects with these labels. Use "" for all namespaces or cluster-scoped kinds."""
         ...
 
     async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
@@ -122,11 +132,12 @@ class Kube:
         """Return the current object, or None if it does not exist."""
         try:
             return await self._call("get", _path(kind, namespace, name))
-        except Stale:
+        except (Stale, InvalidName):  # no object can have an invalid name
             return None
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> Sequence[Object]:
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
         """List objects. The request has no resourceVersion, so the result is never stale."""
+        selector = ",".join(_term(key, value) for key, value in labels.items())
         query = [("labelSelector", selector)] if selector else []
         decoded = await self._call("get", _path(kind, namespace), query=query)
         type_meta = {"apiVersion": decoded["apiVersion"], "kind": kind}  # list items omit these
@@ -134,14 +145,12 @@ class Kube:
 
     async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
         """List the Events about the object with this UID."""
-        query = [("fieldSelector", f"regarding.uid={uid}")]
+        query = [("fieldSelector", _term("regarding.uid", uid))]
         return list((await self._call("get", _path("Event", namespace), query=query))["items"])
 
-    async def find_metadata(
-        self, kind: str, namespace: str, selector: str = ""
-    ) -> Sequence[Object]:
-        """List only the `metadata` of objects."""
-        query = [("labelSelector", selector)] if selector else []
+    async def find_metadata(self, kind: str, namespace: str, label: str) -> Sequence[Object]:
+        """List only the `metadata` of the objects that have a label, whatever its value."""
+        query = [("labelSelector", _valid(LABEL_KEY, label))]
         decoded = await self._call("get", _path(kind, namespace), query=query, accept=METADATA_ONLY)
         return [item["metadata"] for item in decoded["items"] or ()]  # null for an empty list
 
@@ -204,6 +213,7 @@ class Kube:
         accept: str = "application/json",
     ) -> Object:
         """Send one request and return the decoded response. A 404 raises `Stale`."""
+        bytes_max = NAMESPACED_BYTES_MAX if "/namespaces/" in path else GLOBAL_BYTES_MAX
         try:
             async with self._slots, asyncio.timeout(TIMEOUT_S):
                 if verb != "get":
@@ -217,12 +227,17 @@ class Kube:
                     content_type=content_type,
                     serialize=False,
                 )
-                text = await response.read()
+                text = await read_body(response, bytes_max)
         except DynamicApiError as error:
             raise _to_operator_error(error) from None
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             reason = error_message(error) or type(error).__name__
             raise Unreachable(f"{verb} {path}: {reason}") from error
+        if text is None:  # not `Refused`, which some callers take to mean an empty list
+            raise Unreachable(
+                f"{verb} {path}: the response is larger than {bytes_max >> 20} MiB; delete the "
+                "objects of this kind that are not needed"
+            )
         _check_clock_skew(response.headers)
         decoded: Manifest = msgspec.json.decode(text)
         for item in (decoded, *(decoded.get("items") or ())):
@@ -272,10 +287,21 @@ def _check_clock_skew(headers: Mapping[str, str]) -> None:
         )
 
 
-def _path(kind: str, namespace: str = "", name: str = "") -> str:
+def _path(kind: str, namespace: str, name: str | None = None) -> str:
+    """Return the path of an object, or of its collection if `name` is None."""
     base, plural = PATHS[kind]
-    scope = f"/namespaces/{namespace}" if namespace else ""
-    return f"{base}{scope}/{plural}" + (f"/{name}" if name else "")
+    scope = f"/namespaces/{_valid(NAME, namespace)}" if namespace else ""
+    return f"{base}{scope}/{plural}" + ("" if name is None else f"/{_valid(NAME, name)}")
+
+
+def _term(key: str, value: str) -> str:
+    return f"{_valid(LABEL_KEY, key)}={_valid(LABEL_VALUE, value)}"
+
+
+def _valid(pattern: re.Pattern[str], text: str) -> str:
+    if not pattern.fullmatch(text):
+        raise InvalidName(f"{text!r} is not a valid Kubernetes name or label; correct it")
+    return text
 
 
 def _to_operator_error(error: Any) -> Exception:

@@ -7,6 +7,7 @@ from typing import Any
 Object = Mapping[str, Any]  # an object, or a part of one, that is only read
 Manifest = dict[str, Any]  # an object, or a part of one, that is being built or sent
 Key = tuple[str, str]  # the namespace and the name of an object
+Labels = Mapping[str, str]
 
 
 def secret_data(secret: Object) -> dict[str, bytes]:

@@ -1,4 +1,9 @@
-"""The checks that `ResourceWriter` makes before it creates or applies an object.
+"""The checks on a controller's requests to Kubernetes.
+
+`NamespaceGuard` is the only client that a reconciler has. It refuses every request outside the
+namespace of the reconciled object, except the reads in `CLUSTER_SCOPED_READS`.
+
+`ResourceWriter` makes two more checks before it creates or applies an object:
 
 - An object that has a needed name but belongs to something else is never overwritten. Controllers
   treat such an object as absent and try to create their own, which raises `NameConflict` here.
@@ -8,16 +13,87 @@
 Merge patches and deletes need no check. They carry the UID of an object that was observed as own.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
-from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.errors import NameConflict, NotAllowed
 from fauna_operator.model import names
 from fauna_operator.model.desired import parse_spec
-from fauna_operator.model.objects import Object
+from fauna_operator.model.objects import Labels, Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
+
+CLUSTER_SCOPED_READS = frozenset(
+    {
+        ("list", "Node"),  # to detect lost and drained nodes
+        ("list", "PersistentVolume"),  # to find volumes that outlived their PVCs
+        ("get", "PersistentVolume"),  # to find the node of a member's volume
+        ("get", "Namespace"),  # only the reconciled object's, to detect its deletion
+    }
+)
+
+
+class NamespaceGuard:
+    """A `Kubernetes` client for one namespace. Any other request raises `NotAllowed`."""
+
+    def __init__(self, kube: Kubernetes, namespace: str) -> None:
+        assert namespace, "an empty namespace means all namespaces"
+        self._kube = kube
+        self._namespace = namespace
+
+    async def get(self, kind: str, namespace: str, name: str) -> Object | None:
+        """See `KubernetesReader.get`."""
+        self._require("get", kind, namespace)
+        if kind == "Namespace":
+            self._require("read", kind, name)
+        return await self._kube.get(kind, namespace, name)
+
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
+        """See `KubernetesReader.find`."""
+        self._require("list", kind, namespace)
+        return await self._kube.find(kind, namespace, labels)
+
+    async def find_events(self, namespace: str, uid: str) -> Sequence[Object]:
+        """See `KubernetesReader.find_events`."""
+        self._require("list", "Event", namespace)
+        return await self._kube.find_events(namespace, uid)
+
+    async def dry_run(self, manifest: Manifest) -> None:
+        """See `KubernetesReader.dry_run`."""
+        await self._kube.dry_run(self._inside("create", manifest))
+
+    async def create(self, manifest: Manifest) -> Object:
+        """See `Kubernetes.create`."""
+        return await self._kube.create(self._inside("create", manifest))
+
+    async def patch(self, manifest: Manifest, *, apply: bool, status: bool = False) -> Object:
+        """See `Kubernetes.patch`."""
+        return await self._kube.patch(self._inside("patch", manifest), apply=apply, status=status)
+
+    async def replace_status(self, resource: Manifest) -> Object:
+        """See `Kubernetes.replace_status`."""
+        return await self._kube.replace_status(self._inside("update", resource))
+
+    async def delete(
+        self, kind: str, namespace: str, name: str, preconditions: Manifest, *, force: bool = False
+    ) -> None:
+        """See `Kubernetes.delete`."""
+        self._require("delete", kind, namespace)
+        await self._kube.delete(kind, namespace, name, preconditions, force=force)
+
+    def _inside(self, verb: str, manifest: Manifest) -> Manifest:
+        self._require(verb, manifest["kind"], manifest["metadata"].get("namespace", ""))
+        return manifest
+
+    def _require(self, verb: str, kind: str, namespace: str) -> None:
+        if namespace != self._namespace and (namespace or (verb, kind) not in CLUSTER_SCOPED_READS):
+            raise NotAllowed(
+                f"cannot {verb} a {kind} outside the namespace {self._namespace}; a resource can "
+                "refer only to objects in its own namespace"
+            )
 
 
 async def require_own_name(kube: KubernetesReader, manifest: Object) -> None:

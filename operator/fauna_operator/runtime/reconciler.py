@@ -13,6 +13,7 @@ from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
+from fauna_operator.runtime.guard import NamespaceGuard
 from fauna_operator.runtime.writer import ResourceWriter
 
 BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
@@ -33,10 +34,11 @@ class Reconciler(ABC):
     def __init__(
         self, kube: Kubernetes, key: Key, *, policy: OperatorPolicy = DEFAULT_POLICY
     ) -> None:
-        self._kube: KubernetesReader = kube
-        self._writer_for = partial(ResourceWriter, kube, policy)
-        self._policy = policy
         self._key = self._namespace, self._name = key
+        guarded = NamespaceGuard(kube, self._namespace)  # subclasses must not keep `kube`
+        self._kube: KubernetesReader = guarded
+        self._writer_for = partial(ResourceWriter, guarded, policy)
+        self._policy = policy
         self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
         self._last_plan: object = None
         self._repeats = 0

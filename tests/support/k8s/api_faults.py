@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fauna_operator.errors import Refused, Stale, Unreachable
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Labels, Manifest
 
 
 class Crash(BaseException):
@@ -53,13 +53,12 @@ class FaultyApiServer:
         found = self._visible_objects().get((kind, name))
         return copy.deepcopy(found) if found else None
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Manifest]:
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Manifest]:
         self._begin_read()
-        wanted = dict(term.partition("=")[::2] for term in selector.split(",") if term)
         return [
             copy.deepcopy(item)
             for (item_kind, _), item in sorted(self._visible_objects().items())
-            if item_kind == kind and wanted.items() <= item["metadata"].get("labels", {}).items()
+            if item_kind == kind and labels.items() <= item["metadata"].get("labels", {}).items()
         ]
 
     async def dry_run(self, manifest: Manifest) -> None:

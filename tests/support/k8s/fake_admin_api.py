@@ -31,7 +31,7 @@ from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, ClusterEnvironment
 
 KINDS = (names.KIND, "Pod", "PersistentVolumeClaim")
-MEMBER_SELECTOR = f"{names.COMPONENT}=member"
+MEMBER_SELECTOR = {names.COMPONENT: "member"}
 OCTETS = range(16, 240)  # each run picks a random 127.N/16, so that tests can run in parallel
 
 
@@ -62,7 +62,7 @@ class FakeAdminApi:
         found: dict[str, dict[tuple[str, str], Manifest]] = {}
         for kind in KINDS:
             for item in await self.kube.find(
-                kind, "", "" if kind == names.KIND else MEMBER_SELECTOR
+                kind, "", {} if kind == names.KIND else MEMBER_SELECTOR
             ):
                 metadata = item["metadata"]
                 found.setdefault(metadata["namespace"], {})[kind, metadata["name"]] = dict(item)

@@ -28,7 +28,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Labels, Manifest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
@@ -84,9 +84,9 @@ class RestoreEnvironment(ClusterEnvironment):
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Manifest]:
-        if kind == POD and selector.startswith("batch.kubernetes.io/job-name="):
-            job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Manifest]:
+        if kind == POD and names.JOB_NAME in labels:
+            job = self._visible_objects().get(("Job", labels[names.JOB_NAME]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
                 return []
             time = _arguments(job["spec"]["template"]).get("--target-time", "latest")
@@ -99,11 +99,11 @@ class RestoreEnvironment(ClusterEnvironment):
                 "backup_id": self.newest_backup,
                 "subfolder": self.newest_subfolder,
             }
-            text = msgspec.json.encode(self.inspections.get(selector.partition("=")[2], restored))
+            text = msgspec.json.encode(self.inspections.get(labels[names.JOB_NAME], restored))
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
             status = {"containerStatuses": [{"name": "faunadb", "state": state}]}
             return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]
-        return await super().find(kind, namespace, selector)
+        return await super().find(kind, namespace, labels)
 
     async def create(self, manifest: Manifest) -> Manifest:
         stored = copy.deepcopy(manifest)

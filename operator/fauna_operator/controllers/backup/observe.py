@@ -38,7 +38,7 @@ async def observe(kube: KubernetesReader, backup: Backup, policy: OperatorPolicy
             cluster_resource = group.create_task(kube.get("FaunaCluster", namespace, cluster))
             backup_job = group.create_task(kube.get("Job", namespace, backup.backup_job_name))
             terminating = group.create_task(is_terminating(kube, namespace))
-            pods = group.create_task(kube.find("Pod", namespace, f"{names.BACKUP}={backup.name}"))
+            pods = group.create_task(kube.find("Pod", namespace, {names.BACKUP: backup.name}))
             running_backups = group.create_task(_other_running_backups(kube, backup))
             deletion = group.create_task(_read_delete_job(kube, backup))
             restores = group.create_task(_restores_reading(kube, backup))

@@ -97,7 +97,7 @@ class ClusterReconciler(Reconciler):
         self._members = members
         self._metrics = metrics or Metrics()
         self._timers = Timers()
-        self._templates = TemplateCheck(kube)
+        self._templates = TemplateCheck(self._kube)
         self._events = EventRecorder()
         self._uid = ""
         self._hibernated = False

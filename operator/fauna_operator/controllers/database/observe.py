@@ -97,7 +97,7 @@ class Observer:
         return observed, connection
 
     async def _secrets(self, database: Database) -> Observation:
-        selector = f"{names.DATABASE}={database.name},{names.MANAGED_BY}={names.OPERATOR}"
+        selector = {names.DATABASE: database.name, names.MANAGED_BY: names.OPERATOR}
         items = await self._kube.find("Secret", database.namespace, selector)
         secrets = {item["metadata"]["name"]: _parse_secret(item) for item in items}
         foreign = [
@@ -135,7 +135,7 @@ class Observer:
         """Return a connection to a ready member, and the CA certificate for clients or ""."""
         if cluster.spec.hibernated:
             return Blocked("ClusterHibernated", f"FaunaCluster {cluster.name} is hibernated")
-        pods = await self._kube.find("Pod", cluster.namespace, f"{names.CLUSTER}={cluster.name}")
+        pods = await self._kube.find("Pod", cluster.namespace, {names.CLUSTER: cluster.name})
         leaders = [
             pod["status"]["podIP"]
             for pod in pods

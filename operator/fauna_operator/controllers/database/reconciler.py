@@ -39,7 +39,7 @@ class DatabaseReconciler(Reconciler):
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._client = client
-        self._observer = Observer(kube, client)
+        self._observer = Observer(self._kube, client)
 
     async def reconcile(self) -> float | None:
         """Move the database towards its spec, and return the seconds until the next reconcile.

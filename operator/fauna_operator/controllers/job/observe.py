@@ -43,7 +43,7 @@ async def read_job(kube: KubernetesReader, namespace: str, name: str, cluster: s
         return None
     if not belongs_to_cluster(job, cluster):
         return Job(name, job["metadata"]["uid"], job["metadata"]["resourceVersion"])
-    pods = await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}")
+    pods = await kube.find("Pod", namespace, {names.JOB_NAME: name})
     return await observe_job(kube, job, pods)
 
 

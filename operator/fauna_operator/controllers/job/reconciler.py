@@ -18,7 +18,7 @@ class JobReconciler(Reconciler):
         job = await self._kube.get("Job", self._namespace, self._name)
         if job is None or not has_operator_owner(job):
             return None
-        pods = await self._kube.find("Pod", self._namespace, f"{names.JOB_NAME}={self._name}")
+        pods = await self._kube.find("Pod", self._namespace, {names.JOB_NAME: self._name})
         for patch in cleanup(job, pods):
             target = patch["kind"], self._namespace, patch["metadata"]["name"]
             log.info("%s %s/%s: the work has ended; stopping its sidecars", *target)

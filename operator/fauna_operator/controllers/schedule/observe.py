@@ -14,7 +14,7 @@ from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
 async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
-    items = await kube.find(KIND, schedule.namespace, f"{names.SCHEDULE}={schedule.name}")
+    items = await kube.find(KIND, schedule.namespace, {names.SCHEDULE: schedule.name})
     backups = tuple(_parse_backup(item) for item in items if _is_run_of(item, schedule))
     base_backups = await _read_base_backups(kube, schedule)
     inactive = {backup.name for backup in (*backups, *base_backups) if not backup.active}
@@ -32,7 +32,7 @@ async def _read_base_backups(
     spec = schedule.spec.template.spec
     if spec.storage is not None:
         return ()
-    selector = f"{names.CLUSTER}={spec.cluster_ref.name},{names.COMPONENT}={names.BASE_BACKUP}"
+    selector = {names.CLUSTER: spec.cluster_ref.name, names.COMPONENT: names.BASE_BACKUP}
     return tuple(
         _parse_backup(item)
         for item in await kube.find(KIND, schedule.namespace, selector)

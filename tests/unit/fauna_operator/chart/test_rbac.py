@@ -12,6 +12,7 @@ import pytest
 from fauna_operator.clients.kube import PATHS
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, WATCHED_KINDS
+from fauna_operator.model.objects import Labels
 from support.chart import Object, of_kind, render
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
@@ -33,9 +34,9 @@ class RecordingEnvironment(ClusterEnvironment):
         self.permissions.add(permission(kind, "get"))
         return await super().get(kind, namespace, name)
 
-    async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Object]:
         self.permissions.add(permission(kind, "list"))
-        return await super().find(kind, namespace, selector)
+        return await super().find(kind, namespace, labels)
 
     async def create(self, manifest: Object) -> Object:
         self.permissions.add(permission(manifest["kind"], "create"))

@@ -201,7 +201,7 @@ async def _with_outdated_key_secrets(
             or "deletionTimestamp" in metadata
         ):
             continue
-        selector = f"{names.DATABASE}={metadata['name']},{names.MANAGED_BY}={names.OPERATOR}"
+        selector = {names.DATABASE: metadata["name"], names.MANAGED_BY: names.OPERATOR}
         outdated += (
             item["metadata"]["name"]
             for item in await kube.find("Secret", desired.namespace, selector)
@@ -214,7 +214,7 @@ async def _read_inventory(
     kube: KubernetesReader, desired: Desired
 ) -> tuple[Inventory, dict[str, bytes], Object | None]:
     """Return the cluster's objects, the data of its CA Secret and its identity ConfigMap."""
-    namespace, selector = desired.namespace, f"{names.CLUSTER}={desired.name}"
+    namespace, selector = desired.namespace, {names.CLUSTER: desired.name}
     applied_kinds = ("Service", "PodDisruptionBudget", "NetworkPolicy")
     kinds = ("Pod", "PersistentVolumeClaim", "Secret", *applied_kinds)
     try:
