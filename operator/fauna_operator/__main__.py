@@ -9,7 +9,6 @@ from collections.abc import Coroutine
 from typing import Any, NoReturn
 
 import click
-import msgspec
 import uvloop
 
 from fauna_operator.clients.admin_api import AdminClient, AdminSession
@@ -23,6 +22,7 @@ from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, network_policy_name
+from fauna_operator.runtime.log import JsonFormatter, TextFormatter
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
@@ -163,26 +163,9 @@ def run_program(program: Coroutine[Any, Any, None]) -> None:
         _exit(str(failure), UNAVAILABLE if isinstance(failure, OperatorError) else 1)
 
 
-class JsonFormatter(logging.Formatter):
-    """Formats each log record as one line of JSON."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        """Return the record's time, level, logger, message and any traceback as JSON."""
-        fields = {
-            "time": record.created,
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "message": record.getMessage(),
-        }
-        if record.exc_info:
-            fields["trace"] = self.formatException(record.exc_info)
-        return msgspec.json.encode(fields).decode()
-
-
 def _configure_logging(*, json: bool, verbose: bool) -> None:
     handler = logging.StreamHandler()
-    plain = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
-    handler.setFormatter(JsonFormatter() if json else logging.Formatter(plain))
+    handler.setFormatter(JsonFormatter() if json else TextFormatter())
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     logging.getLogger("kopf").setLevel(logging.DEBUG if verbose else logging.WARNING)
 

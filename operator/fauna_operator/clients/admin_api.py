@@ -3,29 +3,36 @@
 A member is addressed by its pod IP and verified against its DNS name. Each call has its own
 timeout, so members can be queried in parallel.
 
-Invariants: concurrent calls and response sizes are limited across all clusters. Otherwise the
-operator's memory use would grow with the number of clusters.
+Invariants:
+- Concurrent calls and response sizes are limited across all clusters. Otherwise the operator's
+  memory use would grow with the number of clusters.
+- The author of a FaunaCluster controls what responds on its ports. Every request to a member goes
+  through `AdminSession.request`, which follows no redirect and decompresses nothing.
 
 Note: a missing response means that the member's state is unknown. It never means that the member or
 its data is gone.
 """
 
 import asyncio
+import ssl
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol, Self
+from http import HTTPStatus
+from typing import Any, Protocol, Self, TypeVar
 
 import aiohttp
 import msgspec
 
+from fauna_operator.clients.responses import read_body
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, error_message
 from fauna_operator.model import MemberResponse
+from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.names import ADMIN_PORT
 from fauna_operator.pki import KeyPair, client_context, issue
 
 STATUS_TIMEOUT_S = 2.0
 CHANGE_TIMEOUT_S = 10.0  # the response to a change is sent only after it has committed
 CERTIFICATE_AGE_S_MAX = 30 * 86_400.0  # the client certificate is valid for 90 days
-RESPONSE_BYTES_MAX = 4 * 1024 * 1024  # the status of a 31-member cluster is about 20 KiB
+RESPONSE_BYTES_MAX = 256 * 1024  # the status of a 31-member cluster is about 20 KiB
 # The limit on concurrent calls across all clusters. An open TLS connection was measured at 200 KiB,
 # so this allows about 10 MiB. With one unresponsive member in each of 200 clusters, querying all
 # members then takes 8 s.
@@ -33,6 +40,8 @@ CALLS_MAX = 48
 # Client API calls can take much longer. They have their own limit, so that they never delay the
 # status calls on which healing depends.
 DATABASE_CALLS_MAX = 8
+
+T = TypeVar("T")
 
 
 class Address(msgspec.Struct, frozen=True):
@@ -77,13 +86,54 @@ class AdminSession:
     async def __aenter__(self) -> Self:
         # Connections are not reused, because a pod's IP may be reassigned to another pod.
         connector = aiohttp.TCPConnector(force_close=True, limit=0)
-        self.http = aiohttp.ClientSession(
+        self._http = aiohttp.ClientSession(
             connector=connector,
             cookie_jar=aiohttp.DummyCookieJar(),
             trust_env=False,
+            auto_decompress=False,
+            skip_auto_headers=("Accept-Encoding",),
             middlewares=[self._fenced],
         )
         return self
+
+    async def request(
+        self,
+        url: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        *,
+        tls: ssl.SSLContext | bool,
+        host: str,
+        timeout_s: float,
+        bytes_max: int,
+    ) -> tuple[int, bytearray]:
+        """Send a POST, or a GET if `body` is None, and return the response's status and body.
+
+        `host` is the name that the certificate must carry, or "". Raises `Unreachable` without a
+        response, and `Refused` for a redirect or a body of more than `bytes_max`.
+        """
+        try:
+            async with (
+                asyncio.timeout(timeout_s),
+                self._http.request(
+                    "GET" if body is None else "POST",
+                    url,
+                    data=body,
+                    headers=headers,
+                    ssl=tls,
+                    server_hostname=host or None,
+                    allow_redirects=False,
+                ) as response,
+            ):
+                status, text = response.status, await read_body(response, bytes_max)
+        except (TimeoutError, aiohttp.ClientError, OSError) as error:
+            reason = truncated(error_message(error)) or f"no response within {timeout_s:g} s"
+            raise Unreachable(reason) from error
+        if HTTPStatus.MULTIPLE_CHOICES <= status < HTTPStatus.BAD_REQUEST:
+            raise Refused(f"the member responded with a redirect ({status}); check its image")
+        if text is None:
+            raise Refused(f"the member's response is larger than {bytes_max >> 10} KiB")
+        return status, text
 
     async def _fenced(
         self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
@@ -93,7 +143,7 @@ class AdminSession:
         return await send(request)
 
     async def __aexit__(self, *_: object) -> None:
-        await self.http.close()
+        await self._http.close()
 
 
 class AdminClient:
@@ -118,49 +168,42 @@ class AdminClient:
 
     async def get_status(self, address: Address) -> MemberResponse:
         """Return a member's response to `GET /cluster`. Raises `Unreachable` or `Refused`."""
-        text = await self._call("GET", address, "/cluster", None, STATUS_TIMEOUT_S)
-        try:
-            return msgspec.json.decode(text, type=MemberResponse)
-        except msgspec.DecodeError as error:
-            raise Refused(
-                f"the member's response is not a valid admin API status: {error}"
-            ) from error
+        text = await self._call(address, "/cluster", None, STATUS_TIMEOUT_S)
+        response = decode(text, MemberResponse)
+        if response is None or (fields := msgspec.to_builtins(response)) != bounded(fields):
+            raise Refused("the member's response is not a valid admin API status; check its image")
+        return response
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         """Send a change to a member. See `AdminApi.post` for the errors."""
-        await self._call("POST", address, path, body, CHANGE_TIMEOUT_S)
+        await self._call(address, path, body, CHANGE_TIMEOUT_S)
 
     async def _call(
-        self,
-        method: str,
-        address: Address,
-        path: str,
-        body: Mapping[str, Any] | None,
-        timeout_s: float,
-    ) -> bytes:
+        self, address: Address, path: str, body: Mapping[str, Any] | None, timeout_s: float
+    ) -> bytearray:
         if self._context is None:
             raise Unreachable("cannot connect to members before the cluster's CA exists")
-        try:
-            async with (
-                self._session.slots,
-                asyncio.timeout(timeout_s),  # starts only after a slot is free
-                self._session.http.request(
-                    method,
-                    f"https://{bracketed(address.ip)}:{address.port}{path}",
-                    data=msgspec.json.encode(body) if body is not None else None,
-                    headers={"Content-Type": "application/json"},
-                    ssl=self._context,
-                    server_hostname=address.host,
-                ) as response,
-            ):
-                text = await response.content.read(RESPONSE_BYTES_MAX)
-                if response.status == 200:
-                    return text
-        except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            raise Unreachable(
-                error_message(error) or f"no response within {timeout_s:g} s"
-            ) from error
-        raise _to_operator_error(response.status, text)
+        async with self._session.slots:  # the timeout starts only after a slot is free
+            status, text = await self._session.request(
+                f"https://{bracketed(address.ip)}:{address.port}{path}",
+                msgspec.json.encode(body) if body is not None else None,
+                {"Content-Type": "application/json"},
+                tls=self._context,
+                host=address.host,
+                timeout_s=timeout_s,
+                bytes_max=RESPONSE_BYTES_MAX,
+            )
+        if status != HTTPStatus.OK:
+            raise _to_operator_error(status, text)
+        return text
+
+
+def decode(text: bytearray, shape: type[T]) -> T | None:
+    """Return a member's response as `shape`, or None if it is anything else."""
+    try:
+        return msgspec.json.decode(text, type=shape)
+    except (msgspec.DecodeError, RecursionError, UnicodeError):
+        return None
 
 
 class _ErrorDetail(msgspec.Struct):
@@ -172,16 +215,14 @@ class _ErrorResponse(msgspec.Struct):
     error: _ErrorDetail = msgspec.field(default_factory=_ErrorDetail)
 
 
-def _to_operator_error(status: int, text: bytes) -> OperatorError:
-    try:
-        detail = msgspec.json.decode(text, type=_ErrorResponse).error
-    except msgspec.DecodeError:
-        detail = _ErrorDetail(str(status), text[:200].decode(errors="replace"))
+def _to_operator_error(status: int, text: bytearray) -> OperatorError:
+    detail = (decode(text, _ErrorResponse) or _ErrorResponse(_ErrorDetail(str(status)))).error
+    message = truncated(detail.message) or f"HTTP status {status}"
     if detail.code in ("configuration_changed", "not_leader"):
-        return Stale(detail.message)
-    if status >= 500:
-        return Unreachable(detail.message)
-    return Refused(detail.message, code=detail.code)
+        return Stale(message)
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return Unreachable(message)
+    return Refused(message, code=detail.code)
 
 
 def bracketed(ip: str) -> str:

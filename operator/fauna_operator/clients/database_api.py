@@ -4,18 +4,17 @@ The FaunaDatabase controller uses it with the root secret. Values always travel 
 never as FQL text.
 """
 
-import asyncio
 import ssl
 from collections.abc import Mapping
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any
 
-import aiohttp
 import msgspec
 
-from fauna_operator.clients.admin_api import AdminSession, bracketed
-from fauna_operator.errors import Refused, Stale, Unreachable, error_message
+from fauna_operator.clients.admin_api import AdminSession, bracketed, decode
+from fauna_operator.errors import Refused, Stale, Unreachable
+from fauna_operator.model.limits import truncated
 from fauna_operator.model.names import CLIENT_PORT
 
 TIMEOUT_S = 30.0  # a schema change runs in a worker process, which may have to start first
@@ -91,37 +90,24 @@ class DatabaseClient:
         # Keys must remain revocable while the database is over its limits.
         secret = connection.root_secret + (f":{database}:@unlimited" if database else "")
         try:
-            async with (
-                self._session.database_slots,
-                asyncio.timeout(TIMEOUT_S),
-                self._session.http.request(
-                    "GET" if body is None else "POST",
+            async with self._session.database_slots:
+                status, text = await self._session.request(
                     f"{scheme}://{bracketed(connection.ip)}:{connection.port}{path}",
-                    data=body,
-                    headers={"Authorization": f"Bearer {secret}", **headers},
-                    ssl=_tls_context(connection.trusted_pem, connection.host),
-                    server_hostname=connection.host or None,
-                ) as response,
-            ):
-                status, decoded = response.status, msgspec.json.decode(await _read_body(response))
-        except (TimeoutError, aiohttp.ClientError, OSError, msgspec.DecodeError) as error:
-            reason = error_message(error) or f"no response within {TIMEOUT_S:g} s"
-            raise Unreachable(f"cannot query the cluster: {reason}") from error
+                    body,
+                    {"Authorization": f"Bearer {secret}", **headers},
+                    tls=_tls_context(connection.trusted_pem, connection.host),
+                    host=connection.host,
+                    timeout_s=TIMEOUT_S,
+                    bytes_max=RESPONSE_BYTES_MAX,
+                )
+        except Unreachable as error:
+            raise Unreachable(f"cannot query the cluster: {error}") from error
         if status != HTTPStatus.OK:
-            raise _to_operator_error(status, decoded)
-        return dict(decoded)
-
-
-async def _read_body(response: aiohttp.ClientResponse) -> bytearray:
-    body = bytearray()
-    async for chunk in response.content.iter_any():
-        body += chunk
-        if len(body) > RESPONSE_BYTES_MAX:
-            raise Refused(
-                f"the cluster's response is larger than {RESPONSE_BYTES_MAX >> 20} MiB; check the"
-                " database for large keys whose `data.managedBy` names the operator"
-            )
-    return body
+            raise _to_operator_error(status, text)
+        decoded = decode(text, dict[str, Any])
+        if decoded is None:
+            raise Unreachable("cannot query the cluster: its response is not a JSON object")
+        return decoded
 
 
 @lru_cache(maxsize=64)
@@ -135,11 +121,20 @@ def _tls_context(trusted_pem: str, host: str) -> ssl.SSLContext | bool:
     return context
 
 
-def _to_operator_error(status: int, body: Mapping[str, Any]) -> Exception:
-    error = body.get("error")
-    details: Mapping[str, Any] = error if isinstance(error, Mapping) else {"message": error}
-    failures = [each["message"] for each in details.get("constraint_failures", ())]
-    message = " ".join([str(details.get("message") or f"HTTP status {status}"), *failures])
+class _Failure(msgspec.Struct):
+    message: str = ""
+    constraint_failures: tuple["_Failure", ...] = ()
+
+
+class _ErrorResponse(msgspec.Struct):
+    error: _Failure | str = ""
+
+
+def _to_operator_error(status: int, text: bytearray) -> Exception:
+    error = (decode(text, _ErrorResponse) or _ErrorResponse()).error
+    failure = _Failure(error) if isinstance(error, str) else error
+    details = (each.message for each in failure.constraint_failures)
+    message = truncated(" ".join([failure.message or f"HTTP status {status}", *details]))
     if status == HTTPStatus.CONFLICT:
         return Stale(message)
     if status == HTTPStatus.UNAUTHORIZED:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.model.dates import iso
+from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 
 ConditionState = tuple[str, str, str]  # status ("True", "False" or "Unknown"), reason, message
@@ -38,7 +39,7 @@ def conditions(
                 "type": condition_type,
                 "status": status,
                 "reason": reason,
-                "message": message[:1000],
+                "message": truncated(message),
                 "observedGeneration": generation,
                 "lastTransitionTime": since or iso(now),
             }

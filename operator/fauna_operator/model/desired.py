@@ -19,6 +19,9 @@ from fauna_operator.model.stores import Backups, BackupStore
 # therefore not part of the CRD.
 DEFAULT_REPOSITORY, DEFAULT_TAG = "faunadb", "latest"
 DEFAULT_IMAGE = f"{DEFAULT_REPOSITORY}:{DEFAULT_TAG}"
+# The digits are limited, because computing a value such as 1e999999999 would block the operator.
+DECIMAL = r"(?:[0-9]{1,32}\.?[0-9]{0,32}|\.[0-9]{1,32})(?:[eE][0-9]{1,2})?"
+QUANTITY = rf"({DECIMAL})([KkMGTPE]?)(i?)|([0-9]{{1,32}})m"
 
 
 def seconds(text: str) -> float:
@@ -39,7 +42,7 @@ def quantity(text: str) -> Fraction:
     >>> quantity("20Gi") == 20 * 2**30, quantity("1.07T") == quantity("1070G"), quantity("2e3")
     (True, True, Fraction(2000, 1))
     """
-    match = re.fullmatch(r"([0-9.]+(?:[eE][0-9]+)?)([KkMGTPE]?)(i?)|([0-9]+)m", text)
+    match = re.fullmatch(QUANTITY, text)
     if match is None:
         return Fraction(0)
     number, unit, binary, thousandths = match.groups()

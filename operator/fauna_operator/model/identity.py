@@ -14,7 +14,10 @@ from collections.abc import Iterable
 
 import msgspec
 
-APPLIED_RESTORES_MAX = 256
+from fauna_operator.model.limits import LIST_ITEMS_MAX
+
+APPLIED_RESTORES_MAX = LIST_ITEMS_MAX
+REPLICAS_MAX = 31  # as in the CRD
 
 
 class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
@@ -54,8 +57,11 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
 
     @property
     def initial_member_ids(self) -> range:
-        """Return the IDs of the members that are created before the cluster is bootstrapped."""
-        return range(self.bootstrap_member_id, self.next_member_id)
+        """Return the IDs of the members that are created before the cluster is bootstrapped.
+
+        The result is limited, because users can edit the copies of the identity.
+        """
+        return range(self.bootstrap_member_id, self.next_member_id)[:REPLICAS_MAX]
 
     @property
     def pending_restore(self) -> RestoreOrigin | None:

@@ -13,3 +13,12 @@ Labels = Mapping[str, str]
 def secret_data(secret: Object) -> dict[str, bytes]:
     """Return the base64-decoded entries of a Secret, given as the API server returns it."""
     return {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
+
+
+def decimal(text: str) -> int | None:
+    """Return the number in a label, an annotation or a ConfigMap, or None unless it fits an int64.
+
+    >>> decimal("12"), decimal("-1"), decimal("9" * 19)
+    (12, None, None)
+    """
+    return int(text) if text.isdecimal() and len(text) <= 18 else None

@@ -14,6 +14,7 @@ import msgspec
 
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
+from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.stores import BackupStore
@@ -206,7 +207,8 @@ def updated_restore_status(
     replaces the phase as the reason of Ready, and the restore is Stalled.
     """
     before = request.status
-    updated = msgspec.structs.replace(before, **changes)
+    # Cut as it will be stored, so that the caller can tell whether anything has changed.
+    updated = msgspec.structs.replace(before, **bounded(changes))
     if not updated.started_at:
         updated = msgspec.structs.replace(updated, started_at=iso(now))
     if updated.phase in TERMINAL_PHASES and not updated.completed_at:

@@ -9,7 +9,7 @@ may write that kind of object, because such a user can also edit the genuine one
 """
 
 from fauna_operator.model import Desired, names
-from fauna_operator.model.objects import Object
+from fauna_operator.model.objects import Object, decimal
 
 
 def is_managed(item: Object, label: str, value: str) -> bool:
@@ -67,5 +67,4 @@ def is_part_of(item: Object, desired: Desired) -> bool:
 
 def member_id(item: Object) -> int | None:
     """Return the value of an object's member ID label, or None if it has none."""
-    text = item["metadata"].get("labels", {}).get(names.MEMBER_ID, "")
-    return int(text) if text.isdecimal() else None
+    return decimal(item["metadata"].get("labels", {}).get(names.MEMBER_ID, ""))

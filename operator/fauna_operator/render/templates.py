@@ -8,7 +8,7 @@ Note: unparsable content is treated as an empty history, never as a failed rollo
 import msgspec
 
 from fauna_operator.model import Desired, Spec, TemplateHistory, names
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.objects import Manifest, Object, decimal
 from fauna_operator.render.ownership import is_owned_by
 
 
@@ -43,10 +43,9 @@ def parse_template_history(config_map: Object | None, desired: Desired) -> Templ
         spec = msgspec.json.decode(data.get("spec", ""), type=Spec)
     except msgspec.DecodeError:
         return TemplateHistory()
-    level = str(data.get("featureLevel", "1"))
     return TemplateHistory(
         str(data.get("good", "")),
         spec,
         str(data.get("failed", "")),
-        int(level) if level.isdecimal() else 1,
+        decimal(str(data.get("featureLevel"))) or 1,
     )

@@ -19,11 +19,13 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.restores import COMPLETED, PENDING
 from fauna_operator.render.restores import is_automatic
 
 BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0)
+LABEL_BYTES_MAX = 63  # the longest name of a namespace or a resource
 CONDITION_STATUSES = ("True", "False", "Unknown")
 RESOURCE_LABELS = ("namespace", "name")
 CLUSTER_GAUGES = {
@@ -108,6 +110,12 @@ class Metrics:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics that are built on demand. prometheus_client calls this per scrape."""
+        for family in self._families():
+            for labels in (sample.labels for sample in family.samples):
+                labels |= {key: truncated(value, LABEL_BYTES_MAX) for key, value in labels.items()}
+            yield family
+
+    def _families(self) -> Iterator[Metric]:
         yield _gauge(
             "operator_leader", "1 if this replica holds the leader election Lease.", self.is_leader
         )

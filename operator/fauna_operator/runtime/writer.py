@@ -1,7 +1,8 @@
 """The writer through which every controller changes Kubernetes objects.
 
 A reconciler reads through a `KubernetesReader`, so the type checker rejects any other write. The
-checks in `guard.py` therefore apply to every controller.
+checks in `guard.py` therefore apply to every controller. So do the size limits of
+`model/limits.py` for statuses and Events.
 """
 
 import secrets
@@ -14,13 +15,13 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.errors import CreateRefused, OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.limits import bounded, truncated
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import require_allowed, require_own_name
 
 CONTROLLER = "fauna.dev/fauna-operator"
-MESSAGE_CHARS_MAX = 1000
 
 
 class ObservedVersion(Protocol):
@@ -57,14 +58,16 @@ class ResourceWriter:
 
     async def set_status(self, status: Object) -> bool:
         """Store `status` if it differs, and return whether it did."""
-        if status == self.status:
+        if bounded(status) == self.status:
             return False
         await self.replace_status(status)
         return True
 
     async def replace_status(self, status: Object) -> None:
         """Store `status` even if it is equal, so that an outdated reconcile always fails here."""
-        self.resource = await self._kube.replace_status({**self.resource, "status": status})
+        self.resource = await self._kube.replace_status(
+            {**self.resource, "status": bounded(status)}
+        )
 
     async def fence(self) -> None:
         """Raise `Stale` if the resource has changed, by writing its status back unchanged."""
@@ -145,6 +148,6 @@ def _event_manifest(
         "action": "Reconcile",
         "reason": event.reason,
         "type": "Warning" if event.warning else "Normal",
-        "note": event.message[:MESSAGE_CHARS_MAX],
+        "note": truncated(event.message),
         "regarding": {"apiVersion": names.API_VERSION, "kind": resource["kind"], **subject},
     }

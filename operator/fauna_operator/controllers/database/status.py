@@ -19,6 +19,7 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.controllers.database.plan import confirmation_code
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
+from fauna_operator.model.objects import decimal
 
 # The reasons that persist until the user changes something.
 STALLED_REASONS = frozenset(
@@ -58,10 +59,10 @@ def status(
         "conditions": conditions(states, before.get("conditions", ()), database.generation, now),
     }
     keys = [
-        {"name": key.name, "secretName": secret.name, "revision": int(secret.revision)}
+        {"name": key.name, "secretName": secret.name, "revision": revision}
         for key in database.spec.keys
         if (secret := observed.secrets.get(database.secret_name(key)))
-        and secret.revision.isdecimal()
+        and (revision := decimal(secret.revision)) is not None
     ]
     if keys:
         result["keys"] = keys

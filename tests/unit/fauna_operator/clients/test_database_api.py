@@ -24,5 +24,5 @@ def test_oversized_response_is_refused() -> None:
     with running_server() as server:
         fitting = RESPONSE_BYTES_MAX - 1000
         assert fitting == asyncio.run(fetch(fitting))
-        with pytest.raises(Refused, match="larger than 2 MiB"):
+        with pytest.raises(Refused, match="larger than 2048 KiB"):
             asyncio.run(fetch(RESPONSE_BYTES_MAX))

@@ -26,7 +26,7 @@ from fauna_operator.model.certificates import CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import container_spec, container_status, waiting_state
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.objects import Object, secret_data
+from fauna_operator.model.objects import Object, decimal, secret_data
 from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
 from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import is_part_of, member_id
@@ -132,7 +132,7 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         resize_error=annotation(item, names.RESIZE_ERROR),
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
-        replaces=int(annotation(item, names.REPLACES) or 0),
+        replaces=decimal(annotation(item, names.REPLACES)) or 0,
         created=epoch(created) if (created := metadata.get("creationTimestamp")) else 0.0,
         quarantined=metadata.get("labels", {}).get(names.QUARANTINED) == "true",
         delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
@@ -246,7 +246,7 @@ def certificate_users(desired: Desired, pods: Sequence[Object]) -> tuple[Certifi
         if (item.get("status") or {}).get("phase") == "Running" and (number or is_backup):
             fingerprint, _, at = annotation(item, names.CERTIFICATE_REFRESH).partition(" ")
             version = metadata["name"], metadata["uid"], metadata["resourceVersion"]
-            refreshed_at = int(at) if at.isdecimal() else 0
+            refreshed_at = decimal(at) or 0
             users.append(CertificateUser(*version, number, fingerprint, refreshed_at))
     return tuple(users)
 

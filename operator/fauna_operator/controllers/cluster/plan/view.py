@@ -25,6 +25,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.desired import quorum, seconds
 from fauna_operator.model.identity import merge
+from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render import template_hash
@@ -127,7 +128,8 @@ class View:
         configuration = self.observed.configuration
         if configuration is None:
             return range(0)
-        return range(configuration.highest_member_id + 1, self.identity.next_member_id)
+        allocated = range(configuration.highest_member_id + 1, self.identity.next_member_id)
+        return allocated[-LIST_ITEMS_MAX:]  # a member or an annotation can claim any ID
 
     @cached_property
     def member_ids(self) -> tuple[int, ...]:

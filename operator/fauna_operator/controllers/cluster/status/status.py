@@ -24,6 +24,7 @@ from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.names import CLUSTER, COMPONENT
 from fauna_operator.render import template_hash
 
@@ -140,7 +141,7 @@ def _watermarks(observed: Observed, now: float) -> Status:
             "index": watermark.index,
             "timestampCeilingMicros": watermark.ts_ceiling,
         }
-        for member_id, watermark in sorted(observed.watermarks.items())
+        for member_id, watermark in sorted(observed.watermarks.items())[-LIST_ITEMS_MAX:]
     }
     outdated_since = [
         str(stored.get(key, {}).get("observedAt", ""))
