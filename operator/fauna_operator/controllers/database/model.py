@@ -164,7 +164,10 @@ class SchemaDiff(msgspec.Struct, frozen=True):
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """The state of the child database. `schema` is None if the spec declares no schema."""
+    """The state of the child database.
+
+    `roles` are those of the declared keys that exist. `schema` is None if the spec declares none.
+    """
 
     settings: dict[str, Any]
     roles: frozenset[str]

@@ -24,7 +24,7 @@ from fauna_operator.controllers.database.model import (
     Observation,
     SchemaDiff,
 )
-from fauna_operator.errors import Refused
+from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.conditions import is_ready
 from fauna_operator.model.objects import Object, secret_data
@@ -43,15 +43,23 @@ if (!database.exists()) null else ({
   }
 })
 """
-CONTENTS_QUERY = """{
-  roles: Role.all().map(.name).toArray(),
-  keys: Key.all().where(key => key.data?.managedBy == manager).map(key => {
+# The size of the result does not depend on what the database's users have created. The keys that
+# the Secrets hold come first. Any others that look like the operator's are revoked in batches.
+CONTENTS_QUERY = """
+let managed = Key.all().where(key => key.data?.managedBy == manager)
+let current = managed.where(key => held.includes(key.id.toString())).toArray()
+let others = managed.where(key => !held.includes(key.id.toString())).take(others_max).toArray()
+let text = value => if (value isa String) value.slice(0, 255) else ""
+{
+  roles: Role.all().map(.name).where(name => roles.includes(name)).toArray(),
+  keys: current.concat(others).map(key => {
     id: key.id.toString(),
-    name: key.data.name,
-    role: key.role,
+    name: text(key.data.name),
+    role: text(key.role),
     expires_in_s: key.ttl?.difference(Time.now(), "seconds")
-  }).toArray()
+  })
 }"""
+OTHER_KEYS_MAX = 256
 
 
 class Observer:
@@ -92,7 +100,7 @@ class Observer:
             observed,
             timeline=timeline,
             address={entry: value for entry, value in address.items() if value},
-            contents=await self._contents(connection, database, timeline),
+            contents=await self._contents(connection, database, observed, timeline),
         )
         return observed, connection
 
@@ -170,13 +178,21 @@ class Observer:
         return connected
 
     async def _contents(
-        self, connection: Connection, database: Database, timeline: str
+        self, connection: Connection, database: Database, observed: Observation, timeline: str
     ) -> Contents | None:
         name = database.spec.name
         settings = (await self._client.query(connection, "", SETTINGS_QUERY, name=name))["data"]
         if settings is None:
             return None
-        response = await self._client.query(connection, name, CONTENTS_QUERY, manager=MANAGER)
+        response = await self._client.query(
+            connection,
+            name,
+            CONTENTS_QUERY,
+            manager=MANAGER,
+            roles=[key.role for key in database.spec.keys],
+            held=[secret.key_id for secret in observed.secrets.values()],
+            others_max=OTHER_KEYS_MAX,
+        )
         return Contents(
             settings=settings,
             roles=frozenset(response["data"]["roles"]),
@@ -187,20 +203,26 @@ class Observer:
     async def _schema(
         self, connection: Connection, database: Database, timeline: str, version: int
     ) -> SchemaDiff | Blocked | None:
-        """Compare the files with the schema, unless they matched and neither has changed since."""
+        """Compare the files with the schema, unless they matched and neither has changed since.
+
+        A failure is returned, not raised. A leaked key can make the comparison fail, and must
+        still be rotated.
+        """
         if database.spec.schema is None or database.deleting:
             return None
-        files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
-        if isinstance(files, Blocked):
-            return files
-        if self._last_in_sync == (timeline, SchemaDiff(files, version)):
-            return SchemaDiff(files, version)
         try:
+            files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
+            if isinstance(files, Blocked):
+                return files
+            if self._last_in_sync == (timeline, SchemaDiff(files, version)):
+                return SchemaDiff(files, version)
             diff = await self._diff(connection, database.spec.name, files)
-        except Refused as refused:
-            if refused.code != str(HTTPStatus.BAD_REQUEST.value):
-                raise
-            return Blocked("InvalidSchema", str(refused))
+        except Stale:
+            return Blocked("Applying", "the schema changed while it was compared with the files")
+        except OperatorError as error:
+            if isinstance(error, Refused) and error.code == str(HTTPStatus.BAD_REQUEST.value):
+                return Blocked("InvalidSchema", str(error))
+            return Blocked("ReconcileFailed", f"cannot compare the schema with the files: {error}")
         if not diff.summary and diff.staging == "none":
             self._last_in_sync = timeline, diff
         return diff

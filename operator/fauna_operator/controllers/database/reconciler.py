@@ -6,7 +6,16 @@ import time
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.database.act import Actor
-from fauna_operator.controllers.database.model import KIND, Database, Observation, Plan
+from fauna_operator.controllers.database.model import (
+    KIND,
+    Database,
+    IssueKey,
+    Observation,
+    Plan,
+    RevokeKey,
+    SetKeyRole,
+    UpdateSecret,
+)
 from fauna_operator.controllers.database.observe import Observer
 from fauna_operator.controllers.database.plan import plan
 from fauna_operator.controllers.database.status import EVENT_REASONS, STALLED_REASONS, status
@@ -61,17 +70,31 @@ class DatabaseReconciler(Reconciler):
         writer = self._writer_for(resource)
         await self._update_status(writer, database, observed, planned)
         actor = Actor(writer, self._client, connection, database, observed.address)
-        for action in planned.actions:
-            log.info("%s %s/%s: %s", KIND, *self._key, action)
-            await actor.perform(action)
-            if reason := EVENT_REASONS.get(type(action)):
-                await self._emit(writer, Event(reason, str(action)))
+        await self._perform(actor, planned)
         self._last_error = None
         delay_s = self._repeat_backoff_s(planned.actions)
         if planned.actions:
             return delay_s
         is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
         return WAITING_S if is_waiting else IDLE_S
+
+    async def _perform(self, actor: Actor, planned: Plan) -> None:
+        """Perform the actions. A key that is refused does not hold up the other keys."""
+        refusal: Refused | None = None
+        for action in planned.actions:
+            is_for_key = isinstance(action, IssueKey | SetKeyRole | RevokeKey | UpdateSecret)
+            if refusal is not None and not is_for_key:
+                continue
+            log.info("%s %s/%s: %s", KIND, *self._key, action)
+            try:
+                await actor.perform(action)
+            except Refused as refused:
+                refusal = refusal or refused
+                continue
+            if reason := EVENT_REASONS.get(type(action)):
+                await self._emit(actor.writer, Event(reason, str(action)))
+        if refusal is not None:
+            raise refusal
 
     async def _update_status(
         self, writer: ResourceWriter, database: Database, observed: Observation, planned: Plan
