@@ -11,6 +11,8 @@ that `template_error` rejects is never applied. Callers check it first and repor
 """
 
 import copy
+import posixpath
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import reduce
 from typing import Any
@@ -41,7 +43,7 @@ JOB_CPU_MIN = "100m"  # the largest default CPU request of a backup or archiver 
 PROTECTED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "activeDeadlineSeconds")
 PROTECTED_CONTAINER_FIELDS = (
     *("image", "command", "args", "ports", "restartPolicy", "restartPolicyRules"),
-    *("terminationMessagePath", "terminationMessagePolicy"),
+    *("terminationMessagePath", "terminationMessagePolicy", "volumeDevices", "workingDir"),
 )
 PROBE_HANDLERS = ("exec", "grpc", "httpGet", "tcpSocket")
 PROTECTED_VOLUMES = (
@@ -108,9 +110,14 @@ def template_error(spec: Spec, kind: str) -> str:
     """Return why a template for `kind` is malformed or sets protected fields, or "" if neither."""
     for name, layer in _layers(spec, kind):
         try:
-            msgspec.convert(layer.get("spec", {}), _PodSpec)
+            shape = msgspec.convert(layer.get("spec", {}), _PodSpec)
         except msgspec.ValidationError as error:
             return f"spec.podTemplates.{name}.spec is malformed: {error}"
+        if repeated := _repeated_container(shape):
+            return (
+                f"spec.podTemplates.{name} names a second container {repeated}; give each "
+                "container and init container one entry and a name of its own"
+            )
         if protected := ", ".join(_protected_fields(layer)):
             return (
                 f"spec.podTemplates.{name} sets {protected}, which the operator manages; "
@@ -174,6 +181,28 @@ def _layers(spec: Spec, kind: str) -> list[tuple[str, Manifest]]:
     return [(name, layer) for name, layer in layers if layer]
 
 
+def _repeated_container(shape: _PodSpec) -> str:
+    """Return a name that two containers would have, or "".
+
+    Every entry with the name of the operator's container is merged into it, but only the first is
+    checked for protected fields.
+    """
+    counts = Counter(each.name for each in shape.containers)
+    counts[CONTAINER] = max(counts[CONTAINER], 1)
+    counts.update(each.name for each in shape.init_containers)
+    return next((name for name, count in counts.items() if count > 1), "")
+
+
+def _overlaps_protected_directory(mount_path: str) -> bool:
+    """Return whether a mount is at, below or above a protected directory, however it is spelled.
+
+    >>> [_overlaps_protected_directory(p) for p in ("/tmp/..//backups/a", "etc", "/etc/ssl")]
+    [True, True, False]
+    """
+    path = posixpath.normpath("/" + mount_path.lstrip("/"))
+    return any(posixpath.commonpath((path, each)) in (path, each) for each in PROTECTED_DIRECTORIES)
+
+
 def _protected_fields(layer: Manifest) -> Iterator[str]:
     """Yield a description of each field of a well-formed template that must not be set."""
     for part, entries in layer.get("metadata", {}).items():
@@ -193,7 +222,7 @@ def _protected_fields(layer: Manifest) -> Iterator[str]:
     fields += [
         f"a mount at {mount['mountPath']}"
         for mount in own.get("volumeMounts", ())
-        if any(f"{mount['mountPath']}/".startswith(f"{path}/") for path in PROTECTED_DIRECTORIES)
+        if _overlaps_protected_directory(mount["mountPath"])
     ]
     yield from (f"{field} of the container {CONTAINER}" for field in fields)
 

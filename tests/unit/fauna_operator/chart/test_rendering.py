@@ -341,6 +341,8 @@ def test_every_value_is_described() -> None:
     [
         ("replicas=2", f"watches {NAMESPACE}."),
         ("watchAllNamespaces=true", "watches all namespaces."),
+        ("watchAllNamespaces=true", "manages its own namespace and others"),
+        (f"watchNamespaces={{shop,{NAMESPACE}}}", "manages its own namespace and others"),
         ("crds.install=false", "apply the files in crds/ yourself"),
         ("rbac.nodes=false", "nodes cannot be listed"),
         ("replicas=1", "nothing is repaired"),

@@ -113,6 +113,19 @@ def test_probe_timings_apply_only_to_pods_that_have_the_probe() -> None:
         (own(args=["dev"]), "args of the container faunadb"),
         (own(livenessProbe={"exec": {}}), "livenessProbe.exec"),
         (own(volumeMounts=[{"name": "x", "mountPath": "/var/lib/faunadb/wal"}]), "a mount at"),
+        *(
+            (own(volumeMounts=[{"name": "x", "mountPath": path}]), "a mount at")
+            for path in ("//etc/faunadb", "/tmp/../backups/", "var/./lib/faunadb", "/etc", "/")
+        ),
+        (own(volumeDevices=[{"name": "x", "devicePath": "/backups"}]), "volumeDevices of"),
+        (own(env=[{"name": "A"}, {"name": "POD_UID"}]), "the variable POD_UID"),
+        *(
+            ({"spec": spec}, "a second container faunadb")
+            for spec in (
+                {"containers": [{"name": "faunadb"}, {"name": "faunadb", "command": ["sh"]}]},
+                {"initContainers": [{"name": "faunadb"}]},
+            )
+        ),
         ({"spec": {"containers": {"name": "faunadb"}}}, "Expected `array`"),
         ({"spec": {"securityContext": None}}, "$.securityContext"),
         (own(env=[{"value": "1"}]), "missing required field `name`"),
