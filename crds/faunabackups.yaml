@@ -529,6 +529,11 @@ spec:
                 error:
                   description: The reason why the backup failed.
                   type: string
+                inherited:
+                  description: >-
+                    Whether this resource stands for the backup that its annotation
+                    `fauna.dev/record` describes. Its Job then verifies that backup and takes no new one.
+                  type: boolean
                 conditions:
                   description: The backup's conditions, Succeeded and Verified.
                   type: array

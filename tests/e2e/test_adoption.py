@@ -102,7 +102,9 @@ def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path)
         status = database.status()
         assert (3, 2) == (query("T.all().count()"), status["incarnation"])
         restored = env.await_phase(backup, "Completed", "Failed")
-        assert all(taken[key] == restored[key] for key in ("uri", "stateHash", "completedAt"))
+        assert all(taken[key] == restored[key] for key in ("uri", "stateHash", "manifestSHA256"))
+        assert (True, "Checksum") == (restored["inherited"], restored["verified"])
+        assert restored["completedAt"] <= taken["completedAt"]
         uri = env.status(take_retained_backup(env, "copy"))["uri"]
         assert f"/{status['backupSubpath']}/{cluster_id}/" in uri
 

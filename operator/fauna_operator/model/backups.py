@@ -5,16 +5,19 @@ The defaults are repeated in `crds/faunabackups.yaml`, and a test checks that th
 Note: the `Record` in the status is the controller's persistent state. A value is stored there
 before any Job that depends on it is created. The phases `Completed` and `Failed` are final. A final
 record is also kept in an annotation, which survives a restore of the object without its status.
+
+Invariants: users can write that annotation, so it is only a `Claim`. Nothing is copied from it into
+a `Record` unless a Job then verifies it, and other controllers read only the `Record`.
 """
 
 import hashlib
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
 from fauna_operator.model import names
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, has_foreign_status
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.stores import BackupStore
 
@@ -84,6 +87,19 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     verified: str = ""
     verified_at: str = ""
     error: str = ""
+    # The data is that of an earlier resource, which may still exist. The Job only verifies it.
+    inherited: bool = False
+
+    @classmethod
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Record":
+        """Return the record in a FaunaBackup's status, unless that belongs to another UID."""
+        status = {} if has_foreign_status(resource) else resource.get("status") or {}
+        return msgspec.convert(status, cls)
+
+    @property
+    def is_rejected_claim(self) -> bool:
+        """Whether no data of the earlier resource was found. It says nothing about the cluster."""
+        return self.inherited and self.phase == FAILED
 
     @property
     def phase(self) -> str:
@@ -93,37 +109,39 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
         return RUNNING if self.started_at else PENDING
 
 
-class SavedRecord(msgspec.Struct, frozen=True):
-    """The value of the annotation `names.RECORD`: a final record and the resource it is for."""
+class Claim(msgspec.Struct, frozen=True):
+    """What the annotation `names.RECORD` says about an earlier FaunaBackup of this name."""
 
-    name: str
-    uid: str
-    record: Record
+    uri: str = ""
+    manifest_sha256: Annotated[str, msgspec.Meta(pattern=r"^([0-9a-f]{64})?\Z")] = msgspec.field(
+        name="manifestSHA256", default=""
+    )
+    error: str = ""
 
     @classmethod
-    def from_metadata(cls, metadata: Mapping[str, Any]) -> "SavedRecord | None":
-        """Parse the annotation. Returns None unless it holds a final record for this name."""
+    def from_metadata(cls, metadata: Mapping[str, Any]) -> "Claim | None":
+        """Parse the annotation. Returns None if it is malformed or is for another name."""
         text = (metadata.get("annotations") or {}).get(names.RECORD, "")
         try:
-            saved = msgspec.json.decode(text, type=cls)
-            epoch(saved.record.completed_at)
-        except (msgspec.DecodeError, ValueError):
+            saved = msgspec.json.decode(text, type=_Annotation)
+        except (msgspec.DecodeError, RecursionError):
             return None
-        return saved if saved.name == metadata["name"] else None
+        return saved.record if saved.name == metadata["name"] else None
 
 
-def _continues(saved: Record, stored: Record) -> bool:
-    """Return whether the annotation, which users can edit, names the data that the status names."""
-    fields = ("storage", "cluster_id", "backup_id")
-    return not stored.started_at or all(getattr(saved, f) == getattr(stored, f) for f in fields)
+class _Annotation(msgspec.Struct):
+    name: str
+    record: Claim
+
+
+def record_annotation(name: str, record: Record) -> str:
+    """Return the value of `names.RECORD` for the final record of the FaunaBackup `name`."""
+    saved = {"name": name, "record": with_pod_settings(record, Record())}
+    return msgspec.json.encode(saved).decode()
 
 
 def with_pod_settings(record: Record, source: "Record | SourceCluster") -> Record:
-    """Return `record` with the fields that decide what its Jobs run taken from `source`.
-
-    They are never read from the annotation. Otherwise the right to create a FaunaBackup would be
-    the right to run any image with the credentials of the store.
-    """
+    """Return `record` with the fields that decide what its Jobs run taken from `source`."""
     return msgspec.structs.replace(
         record,
         image=source.image,
@@ -148,7 +166,7 @@ class Backup(msgspec.Struct, frozen=True):
     finalizers: tuple[str, ...] = ()
     progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
     reason: str = ""  # the reason of the Ready condition while that is false
-    inherited: bool = False  # the record is that of an earlier resource, which may still exist
+    claim: Claim | None = None  # None once the backup has started or failed
     restore: str = ""  # UID of the FaunaRestore whose safety backup this is
 
     @classmethod
@@ -157,11 +175,8 @@ class Backup(msgspec.Struct, frozen=True):
         metadata = resource["metadata"]
         deleted_at = metadata.get("deletionTimestamp")
         status = resource.get("status") or {}
-        record, ready = msgspec.convert(status, Record), find_condition(status, "Ready", "False")
+        record, ready = Record.from_resource(resource), find_condition(status, "Ready", "False")
         is_blocked = ready.get("reason", record.phase) != record.phase
-        saved = SavedRecord.from_metadata(metadata)
-        if saved is not None and not record.completed_at and _continues(saved.record, record):
-            record = with_pod_settings(saved.record, record)
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
@@ -173,11 +188,16 @@ class Backup(msgspec.Struct, frozen=True):
             record=record,
             progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
             reason=ready.get("reason", ""),
-            inherited=saved is not None and saved.uid != metadata["uid"],
+            claim=Claim.from_metadata(metadata) if record.phase == PENDING else None,
             restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
             deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
+
+    @property
+    def inherited(self) -> bool:
+        """Whether the resource stands for the data of an earlier one, verified or not."""
+        return self.claim is not None or self.record.inherited
 
     @property
     def has_finalizer(self) -> bool:
@@ -213,7 +233,8 @@ class SourceCluster(msgspec.Struct, frozen=True):
     available: bool = False
     hibernated: bool = False  # according to the spec
     hosts: tuple[str, ...] = ()  # the members' DNS names
-    storage: BackupStore | None = None
+    storage: BackupStore | None = None  # includes `subpath`
+    root_storage: BackupStore | None = None  # as in the spec
     allow_storage_override: bool = False
     subpath: str = ""  # the subfolder of any store that this cluster writes to
     image: str = ""

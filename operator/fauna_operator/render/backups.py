@@ -11,7 +11,7 @@ from typing import Any
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
-from fauna_operator.model.desired import seconds
+from fauna_operator.model.desired import parse_spec, seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
@@ -50,6 +50,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         hibernated=desired.spec.hibernated,
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
+        root_storage=parse_spec(cluster["spec"], default_image).backup.storage,
         allow_storage_override=desired.spec.backup.allow_storage_override,
         subpath=status.get("backupSubpath", ""),
         image=image.reference,
@@ -63,27 +64,19 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
 
 
 def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Manifest:
-    """Return the Job that takes the backup, with a deadline of `remaining_s`."""
+    """Return the Job that takes the backup, or verifies an inherited one, within `remaining_s`."""
     spec, record = backup.spec, backup.record
-    members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
-    args = [
-        "backup",
-        f"--members={members}",
-        f"--tls-dir={TLS_DIR}",
-        *_backup_id_args(backup),
-        f"--cluster-name={backup.namespace}/{spec.cluster_ref.name}",
-        f"--verify={spec.verify.lower()}",
-        f"--prefer={PREFER[spec.target]}",
-        f"--scratch-dir={SCRATCH}",
-    ]
-    tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
-    volumes: list[Manifest] = [{"name": "tls", "secret": tls}]
-    mounts: list[Manifest] = [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}]
     # Scratch space on the node's disk for the snapshot, and for a second copy if verify is Restore.
-    volumes.append({"name": "scratch", "emptyDir": {}})
-    mounts.append({"name": "scratch", "mountPath": SCRATCH})
-    if spec.bandwidth_mib_per_second:
-        args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
+    volumes: list[Manifest] = [{"name": "scratch", "emptyDir": {}}]
+    mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
+    if record.inherited:
+        args = ["verify", *_backup_id_args(backup), f"--scratch-dir={SCRATCH}"]
+        args += ["--restore"] if spec.verify == "Restore" else []
+    else:
+        args = _backup_args(backup, cluster)
+        tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
+        volumes.insert(0, {"name": "tls", "secret": tls})
+        mounts.insert(0, {"name": "tls", "mountPath": TLS_DIR, "readOnly": True})
     settings = _recorded_settings(record)._replace(
         node_selector=cluster.node_selector, tolerations=cluster.tolerations
     )
@@ -98,6 +91,24 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
+
+
+def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
+    spec = backup.spec
+    members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
+    args = [
+        "backup",
+        f"--members={members}",
+        f"--tls-dir={TLS_DIR}",
+        *_backup_id_args(backup),
+        f"--cluster-name={backup.namespace}/{spec.cluster_ref.name}",
+        f"--verify={spec.verify.lower()}",
+        f"--prefer={PREFER[spec.target]}",
+        f"--scratch-dir={SCRATCH}",
+    ]
+    if spec.bandwidth_mib_per_second:
+        args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
+    return args
 
 
 def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any]:

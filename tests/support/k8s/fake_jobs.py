@@ -188,14 +188,14 @@ class BackupEnvironment(FaultyApiServer):
         for (kind, _), item in self.objects.items():
             labels = item["metadata"].get("labels", {})
             active = kind == "Job" and not item.get("status", {}).get("conditions")
-            if active and labels.get(names.COMPONENT) == "backup":
+            if active and labels.get(names.COMPONENT) == "backup" and not _verifies(item):
                 yield labels
 
     def _writers(self) -> Iterator[Mapping[str, str]]:
         for (kind, _), item in self.objects.items():
             labels = item["metadata"].get("labels", {})
             running = kind == "Pod" and item["status"]["phase"] == "Running"
-            if running and labels.get(names.COMPONENT) == "backup":
+            if running and labels.get(names.COMPONENT) == "backup" and not _verifies(item):
                 yield labels
 
     def _sync_job(self, name: str, job: Manifest) -> None:
@@ -237,7 +237,7 @@ class BackupEnvironment(FaultyApiServer):
         self._bump_version(job)
 
     def _step_pod(self, pod: Manifest) -> None:
-        """Simulate one step of `faunadb backup` or `faunadb delete-backup`."""
+        """Simulate one step of `faunadb backup`, `verify` or `delete-backup`."""
         if pod["status"]["phase"] != "Running":
             return
         if self.forced_exits:
@@ -252,6 +252,11 @@ class BackupEnvironment(FaultyApiServer):
             )
             self.store.pop(backup, None)
             _terminate(pod, 0, '{"objects_removed": 4}')
+        elif args["verb"] == "verify":
+            level = "restore" if "--restore" in args else "checksum"
+            found = msgspec.json.encode(result(backup, level)).decode()
+            exists = self.store.get(backup, 0) > PARTS and args["--cluster-id"] == CLUSTER_ID
+            _terminate(pod, *((0, found) if exists else (78, '{"reason": "no_manifest"}')))
         elif not pod.get("begun"):
             pod["begun"] = True
             if self.store.get(backup, 0) <= PARTS:
@@ -338,8 +343,14 @@ def has_finalizer(env: BackupEnvironment, name: str = "one") -> bool:
 def _job_args(manifest: Manifest) -> dict[str, str]:
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
     verb, *flags = container["args"]
-    found = dict(flag.split("=", 1) for flag in flags)
+    found = dict(flag.partition("=")[::2] for flag in flags)
     return {**found, "verb": verb, "name": found["--backup-id"].rpartition("-")[0]}
+
+
+def _verifies(item: Manifest) -> bool:
+    """Return whether a Job or a pod only reads an existing backup."""
+    pod = item["spec"].get("template", item)
+    return _job_args({"spec": {"template": pod}})["verb"] == "verify"
 
 
 def _owner_uids(item: Manifest) -> set[str]:

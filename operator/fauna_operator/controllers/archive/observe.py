@@ -2,8 +2,6 @@
 
 import asyncio
 
-import msgspec
-
 from fauna_operator import pki
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
@@ -44,17 +42,13 @@ async def observe(
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
         members_stopped=bool(find_condition(resource.get("status") or {}, "Hibernated", "True")),
         backups=tuple(
-            _parse_backup(item)
+            BackupSummary(
+                item["metadata"]["name"], record.phase, record.completed_at, record.verified_at
+            )
             for item in backups.result()
             if item["spec"]["clusterRef"]["name"] == desired.name
+            if not (record := Record.from_resource(item)).is_rejected_claim
         ),
-    )
-
-
-def _parse_backup(item: Object) -> BackupSummary:
-    record = msgspec.convert(item.get("status") or {}, Record)
-    return BackupSummary(
-        item["metadata"]["name"], record.phase, record.completed_at, record.verified_at
     )
 
 

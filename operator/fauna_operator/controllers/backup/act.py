@@ -6,8 +6,6 @@ Updates and deletes carry the observed resourceVersion, so they fail if the obje
 from dataclasses import dataclass
 from typing import assert_never
 
-import msgspec
-
 from fauna_operator.controllers.backup.model import (
     Action,
     AddFinalizer,
@@ -23,8 +21,7 @@ from fauna_operator.model.backups import (
     FINALIZER,
     Backup,
     Record,
-    SavedRecord,
-    with_pod_settings,
+    record_annotation,
 )
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter
@@ -68,10 +65,10 @@ class Actor:
             case RemoveFinalizer():
                 await self.writer.set_finalizer(FINALIZER, present=False)
             case PersistRecord():
-                if action.record.completed_at:
-                    record = with_pod_settings(action.record, Record())
-                    saved = SavedRecord(self.backup.name, self.backup.uid, record)
-                    await self.writer.annotate({names.RECORD: msgspec.json.encode(saved).decode()})
+                # An inherited annotation is kept, so that its verification can be repeated.
+                if action.record.completed_at and not action.record.inherited:
+                    saved = record_annotation(self.backup.name, action.record)
+                    await self.writer.annotate({names.RECORD: saved})
                 await self.writer.replace_status(self._status(action.record, None))
             case Create():
                 await self.writer.create(action.manifest)

@@ -107,7 +107,7 @@ async def _missing_dependency(
     for kind, name in required:
         if await kube.get(kind, namespace, name) is None:
             return f"{kind} {name} not found"
-    if backup.deleted is not None:
+    if backup.deleted is not None or backup.inherited:  # the Job does not connect to members
         return ""
     cluster = backup.spec.cluster_ref.name
     name = tls_secret(cluster)
@@ -119,7 +119,10 @@ async def _missing_dependency(
 
 
 async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
-    """Return the cluster's other running backups. They matter only before this one starts."""
+    """Return the cluster's other running backups. They matter only before this one starts.
+
+    Verifications of inherited backups have a queue of their own, so that they delay no new backup.
+    """
     if backup.record.started_at:
         return ()
     running_backups = []
@@ -127,14 +130,15 @@ async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tupl
         status = item.get("status") or {}
         same_cluster = item["spec"]["clusterRef"]["name"] == backup.spec.cluster_ref.name
         is_running = status.get("startedAt") and not status.get("completedAt")
-        if same_cluster and is_running and item["metadata"]["uid"] != backup.uid:
+        same_queue = status.get("inherited", False) == backup.inherited
+        if same_cluster and same_queue and is_running and item["metadata"]["uid"] != backup.uid:
             running_backups.append(item["metadata"]["name"])
     return tuple(sorted(running_backups))
 
 
 async def _restores_reading(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
-    """Return the FaunaRestores that read this backup. They matter only during its deletion."""
-    if backup.deleted is None:
+    """Return the FaunaRestores that read this backup. Only deletions and claims need them."""
+    if backup.deleted is None and backup.claim is None:
         return ()
     return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
 

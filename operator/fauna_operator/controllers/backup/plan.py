@@ -4,8 +4,12 @@ The rules in `RULES` run in order, and the first that returns actions or a `Bloc
 is created only after the start of the backup is recorded in the status. A backup is marked
 Completed only if the command reports that it verified the data at the requested level. A failure is
 reported on the FaunaBackup and does not affect the cluster.
+
+A resource with a `Claim` takes no new backup. Its Job verifies the claimed one, with the cluster's
+store, credentials and keys, and the record is built from that Job's result.
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -19,17 +23,28 @@ from fauna_operator.controllers.backup.model import (
     PersistRecord,
     RemoveFinalizer,
 )
-from fauna_operator.model import Job
+from fauna_operator.model import Job, names
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.backups import TERMINAL_PHASES, VERIFY_LEVELS, Backup, with_pod_settings
+from fauna_operator.model.backups import (
+    COMPLETED,
+    TERMINAL_PHASES,
+    VERIFY_LEVELS,
+    Backup,
+    Claim,
+    Record,
+    SourceCluster,
+    with_pod_settings,
+)
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.limits import truncated
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 
 CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
+COPY_SUBPATH = r"copy-[0-9a-f]{1,32}"  # the form of `ClusterIdentity.backup_subpath`
 DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
 
 
@@ -67,13 +82,14 @@ class View:
         """Whether the data may be deleted with this resource.
 
         A resource that was restored from elsewhere shares its data with the original. It owns the
-        data only if its cluster is the one that writes to that location.
+        data only if it was verified, and its cluster is the one that writes to that location.
         """
         cluster, record, storage = self.observed.cluster, self.backup.record, self.storage
-        if not self.backup.inherited and record.image:
+        if not record.inherited:
             return True
         return (
-            cluster is not None
+            record.phase == COMPLETED
+            and cluster is not None
             and storage is not None
             and self.storage_is_allowed
             and record.storage is not None
@@ -160,8 +176,7 @@ def delete_data(view: View) -> RuleResult:
     if view.observed.restores:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
     backup, cluster = view.backup, view.observed.cluster
-    image = backup.record.image
-    if cluster is not None and (not image or view.policy.restrictions.image_error(image, {})):
+    if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
     if job is None:
         return (Create(delete_job(backup, cluster)),)
@@ -175,8 +190,6 @@ def delete_data(view: View) -> RuleResult:
 def stop_when_finished(view: View) -> RuleResult:
     """Leave a completed or failed backup unchanged."""
     record = view.backup.record
-    if view.backup.inherited and (actions := ensure_finalizer(view)):
-        return actions
     return _wait(record.phase, record.error) if record.phase in TERMINAL_PHASES else None
 
 
@@ -185,6 +198,55 @@ def ensure_finalizer(view: View) -> RuleResult:
     if view.backup.spec.deletion_policy == "Delete" and not view.backup.has_finalizer:
         return (AddFinalizer(),)
     return None
+
+
+def record_claim(view: View) -> RuleResult:
+    """Record where a Job is to look for the claimed backup, once the cluster allows that place.
+
+    The wait has no timeout, because a namespace restore may create the cluster much later.
+    """
+    backup, claim, cluster = view.backup, view.backup.claim, view.observed.cluster
+    if claim is None:
+        return None
+    if claim.error:
+        return (_failed(view, f"the annotation {names.RECORD} describes a backup that failed"),)
+    name, advice = backup.spec.cluster_ref.name, "or restore from it with spec.source.external"
+    if cluster is None:
+        why = f"FaunaCluster {name} not found; create it to have this backup verified, {advice}"
+        return _wait("NoCluster", why)
+    place = _claimed_place(view, claim, cluster)
+    if place is None:
+        return _wait(
+            "NotAllowed",
+            f"the annotation {names.RECORD} does not describe a backup of this name in the storage "
+            f"of FaunaCluster {name}; delete this FaunaBackup, {advice}",
+        )
+    storage, cluster_id = place
+    # A restore is waiting for this verification, so it does not queue behind the others.
+    if blocked := _job_blocker(view, cluster, storage, queues=not view.observed.restores):
+        return blocked
+    started = _started(view, cluster, storage, cluster_id)
+    started = msgspec.structs.replace(
+        started, inherited=True, manifest_sha256=claim.manifest_sha256
+    )
+    return (PersistRecord(started, f"verify {started.backup_id} at {started.uri}"),)
+
+
+def _claimed_place(
+    view: View, claim: Claim, cluster: SourceCluster
+) -> tuple[BackupStore, str] | None:
+    """Return the store and the cluster ID to verify, or None if the claim points elsewhere.
+
+    The claim selects only the cluster ID and the subfolder of a copy. The backup ID follows from
+    the resource, so a claim cannot take over, and later delete, the data of another FaunaBackup.
+    """
+    root = view.backup.spec.storage or cluster.root_storage
+    if root is None or not view.storage_is_allowed:
+        return None
+    folders = rf"(?:/({COPY_SUBPATH}))?/([0-9a-f]{{32}})/"
+    pattern = re.escape(root.location) + folders + re.escape(view.backup.backup_id)
+    match = re.fullmatch(pattern, claim.uri)
+    return (root.below(match[1] or "").with_keys_of(cluster.storage), match[2]) if match else None
 
 
 def record_start(view: View) -> RuleResult:
@@ -201,20 +263,20 @@ def record_start(view: View) -> RuleResult:
     cluster, storage = view.observed.cluster, view.storage
     assert cluster is not None, "checked by _start_blocker"
     assert storage is not None, "checked by _start_blocker"
-    started = msgspec.structs.replace(
-        record,
-        backup_id=backup.backup_id,
-        cluster_id=cluster.cluster_id,
-        incarnation=cluster.incarnation,
-        image=cluster.image,
-        image_pull_policy=cluster.image_pull_policy,
-        image_pull_secrets=cluster.image_pull_secrets,
-        pod_template=cluster.pod_template,
+    started = _started(view, cluster, storage, cluster.cluster_id)
+    started = msgspec.structs.replace(started, incarnation=cluster.incarnation)
+    return (PersistRecord(started, f"start {started.backup_id} at {started.uri}"),)
+
+
+def _started(view: View, cluster: SourceCluster, storage: BackupStore, cluster_id: str) -> Record:
+    record = Record(
+        backup_id=view.backup.backup_id,
+        cluster_id=cluster_id,
         storage=storage,
-        uri=f"{storage.location}/{cluster.cluster_id}/{backup.backup_id}",
+        uri=f"{storage.location}/{cluster_id}/{view.backup.backup_id}",
         started_at=iso(view.now),
     )
-    return (PersistRecord(started, f"start {started.backup_id} at {started.uri}"),)
+    return with_pod_settings(record, cluster)
 
 
 def _start_blocker(view: View) -> Blocked | None:
@@ -228,23 +290,38 @@ def _start_blocker(view: View) -> Blocked | None:
         f"spec.storage is not the storage of FaunaCluster {name}; omit it, or set "
         "spec.backup.allowStorageOverride in the FaunaCluster"
     )
-    restrictions = view.policy.restrictions
-    forbidden = restrictions.store_error(view.storage) or restrictions.image_error(
-        cluster.image, cluster.pod_template.get("spec", {})
-    )
-    others = f"FaunaBackup {', '.join(view.observed.running_backups)} is running"
-    reasons = (
+    return _first_blocker(
         (cluster.hibernated, "ClusterHibernated", f"FaunaCluster {name} is hibernated; resume it"),
         (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
         (view.storage is None, "NoStorage", no_storage),
         (not view.storage_is_allowed, "NotAllowed", overridden),
+    ) or _job_blocker(view, cluster, view.storage, unavailable=unavailable)
+
+
+def _job_blocker(
+    view: View,
+    cluster: SourceCluster,
+    storage: BackupStore | None,
+    *,
+    unavailable: bool = False,
+    queues: bool = True,
+) -> Blocked | None:
+    """Return why no Job can be created for `storage` yet, or None if one can."""
+    restrictions, running = view.policy.restrictions, view.observed.running_backups
+    forbidden = restrictions.store_error(storage) or restrictions.image_error(
+        cluster.image, cluster.pod_template.get("spec", {})
+    )
+    return _first_blocker(
         (bool(forbidden), "NotAllowed", forbidden),
         (bool(cluster.template_error), "InvalidPodTemplate", cluster.template_error),
-        (unavailable, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
+        (unavailable, "ClusterUnavailable", f"FaunaCluster {cluster.name} is not Available"),
         (bool(view.observed.missing), "DependencyMissing", view.observed.missing),
-        (bool(view.observed.running_backups), "Waiting", others),
+        (queues and bool(running), "Waiting", f"FaunaBackup {', '.join(running)} is running"),
     )
+
+
+def _first_blocker(*reasons: tuple[bool, str, str]) -> Blocked | None:
     return next((_wait(reason, message) for applies, reason, message in reasons if applies), None)
 
 
@@ -276,7 +353,8 @@ def record_outcome(view: View) -> RuleResult:
         if supersedes(wanted, job.blocked_hash):
             return (_delete(job, SUPERSEDED),)
     if job.state == "Running" or job.deleting:
-        return _wait_for_job(job, "Running", "taking the backup")
+        verb = "verifying" if view.backup.inherited else "taking"
+        return _wait_for_job(job, "Running", f"{verb} the backup")
     if job.state == "Failed":
         return (_failed(view, job.message or job.reason),)
     if "backup_id" not in job.result:
@@ -291,6 +369,9 @@ def _check_result(view: View, job: Job) -> PersistRecord:
     if reported != (record.backup_id, record.cluster_id):
         why = f"Job {job.name} reported a different backup: {reported[0]} of cluster {reported[1]}"
         return _failed(view, why)
+    if record.manifest_sha256 not in ("", result.get("manifest_sha256")):
+        why = f"the manifest at {record.uri} does not have the digest in the annotation"
+        return _failed(view, f"{why} {names.RECORD}; the backup was replaced, so use another one")
     verified = str(result.get("verified", "none")).capitalize()
     if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
         return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
@@ -338,6 +419,7 @@ RULES = (
     Rule("delete_data", delete_data),
     Rule("stop_when_finished", stop_when_finished),
     Rule("ensure_finalizer", ensure_finalizer),
+    Rule("record_claim", record_claim),
     Rule("record_start", record_start),
     Rule("ensure_job", ensure_job),
     Rule("record_outcome", record_outcome),
@@ -382,10 +464,14 @@ def _wait_for_job(job: Job, reason: str, activity: str) -> Blocked:
 
 def _failed(view: View, why: str) -> PersistRecord:
     record, job = view.backup.record, view.observed.job
-    error = (why or "the Job failed without an error message")[:1000]
+    error = truncated(why or "the Job failed without an error message")
     attempts = job.failed if job is not None else record.attempts
     finished = msgspec.structs.replace(
-        record, attempts=attempts, completed_at=iso(view.now), error=error
+        record,
+        attempts=attempts,
+        completed_at=iso(view.now),
+        error=error,
+        inherited=view.backup.inherited,
     )
     return PersistRecord(finished, f"fail ({error})")
 

@@ -71,7 +71,10 @@ class BackupReconciler(Reconciler):
                 log.info("%s %s/%s: %s: %s", KIND, *self._key, planned.rule, action)
                 await actor.perform(action)
         delay_s = self._repeat_backoff_s(planned)
-        return delay_s if planned.actions else WAITING_S
+        if planned.actions:
+            return delay_s
+        # A namespace restore creates many claims at once, and they may wait for a long time.
+        return max(WAITING_S, delay_s) if backup.claim is not None else WAITING_S
 
 
 def is_finished(resource: Object) -> bool:

@@ -392,6 +392,7 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
     if (
         safety_backup.created < epoch(request.created)
         or safety_backup.restore != request.uid
+        or safety_backup.inherited
         or safety_backup.spec.cluster_ref.name != request.cluster
     ):
         why = f"FaunaBackup {name} is not from this restore; use another restore name"

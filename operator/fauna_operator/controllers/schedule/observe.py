@@ -6,7 +6,7 @@ from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names
-from fauna_operator.model.backups import KIND, Backup
+from fauna_operator.model.backups import COMPLETED, KIND, Backup
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Object
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
@@ -15,14 +15,19 @@ from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, {names.SCHEDULE: schedule.name})
-    backups = tuple(_parse_backup(item) for item in items if _is_run_of(item, schedule))
-    base_backups = await _read_base_backups(kube, schedule)
-    inactive = {backup.name for backup in (*backups, *base_backups) if not backup.active}
+    runs = [Backup.from_resource(item) for item in items if _is_run_of(item, schedule)]
+    # An inherited backup counts for nothing until a Job has verified it.
+    backups = tuple(_summary(b) for b in runs if not b.inherited or b.record.phase == COMPLETED)
+    others = (
+        *await _read_base_backups(kube, schedule),
+        *(_summary(b) for b in runs if b.record.is_rejected_claim),
+    )
+    inactive = {backup.name for backup in (*backups, *others) if not backup.active}
     restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
     name = schedule.spec.template.spec.cluster_ref.name
     cluster = await kube.get(names.KIND, schedule.namespace, name)
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
-    return Observation(backups, frozenset(restores.values()), base_backups, hibernated)
+    return Observation(backups, frozenset(restores.values()), others, hibernated)
 
 
 async def _read_base_backups(
@@ -34,7 +39,7 @@ async def _read_base_backups(
         return ()
     selector = {names.CLUSTER: spec.cluster_ref.name, names.COMPONENT: names.BASE_BACKUP}
     return tuple(
-        _parse_backup(item)
+        _summary(Backup.from_resource(item))
         for item in await kube.find(KIND, schedule.namespace, selector)
         if belongs_to_cluster(item, spec.cluster_ref.name)
         and item["spec"]["clusterRef"]["name"] == spec.cluster_ref.name
@@ -56,21 +61,19 @@ def _is_run_of(item: Object, schedule: Schedule) -> bool:
     )
 
 
-def _parse_backup(item: Object) -> ScheduledBackup:
-    backup = Backup.from_resource(item)
-    metadata, record = item["metadata"], backup.record
-    minute = metadata["name"].rpartition("-")[2]
+def _summary(backup: Backup) -> ScheduledBackup:
+    record, minute = backup.record, backup.name.rpartition("-")[2]
     # The record keeps its time when the resource is created again.
-    created = epoch(record.started_at or metadata["creationTimestamp"])
+    created = epoch(record.started_at) if record.started_at else backup.created
     return ScheduledBackup(
-        name=metadata["name"],
-        uid=metadata["uid"],
-        resource_version=metadata["resourceVersion"],
+        name=backup.name,
+        uid=backup.uid,
+        resource_version=backup.resource_version,
         at=float(int(minute) * MINUTE_S) if minute.isdecimal() else created,
         phase=record.phase,
         completed_at=record.completed_at,
         verified_at=record.verified_at,
-        deleting="deletionTimestamp" in metadata,
+        deleting=backup.deleted is not None,
         progress=backup.progress,
         reason=backup.reason,
         cluster_id=record.cluster_id,

@@ -93,7 +93,8 @@ class Observation(msgspec.Struct, frozen=True):
 
     backups: tuple[ScheduledBackup, ...] = ()
     in_use: frozenset[str] = frozenset()  # names of the backups that a FaunaRestore is reading
-    base_backups: tuple[ScheduledBackup, ...] = ()  # taken by the operator after restores
+    # The base backups that followed restores, and inherited backups that failed verification.
+    others: tuple[ScheduledBackup, ...] = ()
     cluster_hibernated: bool = False
 
 
@@ -120,17 +121,33 @@ def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
         cron = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
     except InvalidSchedule as error:
         return Blocked("InvalidSchedule", str(error))
-    expired = backups_to_delete(observed.backups, schedule.spec.retention, observed.in_use, now)
-    if observed.base_backups:  # they expire by the same policy, but displace no scheduled backup
-        everything = (*observed.backups, *observed.base_backups)
-        candidates = backups_to_delete(everything, schedule.spec.retention, observed.in_use, now)
-        expired += tuple(each for each in candidates if each[0] in observed.base_backups)
-    if expired:
+    if expired := _expired(schedule.spec.retention, observed, cron, now):
         return tuple(
             Delete(KIND, backup.name, backup.uid, backup.resource_version, why)
             for backup, why in expired
         )
     return _next_run(schedule, observed, cron, now)
+
+
+def _expired(
+    retention: Retention, observed: Observation, cron: CronSchedule, now: float
+) -> list[tuple[ScheduledBackup, str]]:
+    """Apply the retention to three ranks of backups. A backup displaces none of a higher rank.
+
+    Anyone who may create a FaunaBackup can give it the labels and the name of a run. Only backups
+    that are named after a time of the schedule have the highest rank, so such a user cannot push
+    the schedule's history out with many recent backups.
+    """
+    on_time = [backup for backup in observed.backups if cron.last(backup.at) == backup.at]
+    regular = {backup.name for backup in on_time}
+    off_time = [backup for backup in observed.backups if backup.name not in regular]
+    expired: list[tuple[ScheduledBackup, str]] = []
+    counted: list[ScheduledBackup] = []
+    for rank in (on_time, off_time, observed.others):
+        counted += rank
+        candidates = backups_to_delete(counted, retention, observed.in_use, now)
+        expired += (each for each in candidates if each[0] in rank)
+    return expired
 
 
 def _next_run(

@@ -460,7 +460,7 @@ def test_restored_backup_never_deletes_the_data_of_the_original(cluster: str) ->
         env.remove("FaunaCluster", CLUSTER)
     recreate(env, annotations=True)
     run(env)
-    assert ("Completed", "") == (env.status("one")["phase"], env.status("one").get("image", ""))
+    assert ("Pending" if cluster == "missing" else "Completed") == env.status("one")["phase"]
 
     env.remove("FaunaBackup", "one")
     run(env)

@@ -160,7 +160,7 @@ def test_base_backup_expires_with_the_schedule_and_displaces_nothing() -> None:
         for at, name in enumerate(("old-base", "s-1", "new-base", "s-2"))
     )
 
-    actions = plan(schedule, Observation((first, second), base_backups=(old, new)), 0.0)
+    actions = plan(schedule, Observation((first, second), others=(old, new)), 0.0)
 
     assert ["old-base"] == [action.name for action in actions]
 
