@@ -366,14 +366,19 @@ def _loss_report(request: RestoreRequest) -> str:
 
 
 def _quarantine_abandoned_pvcs(view: View, request: RestoreRequest | None) -> tuple[Action, ...]:
-    """Quarantine the PVCs of cancelled restores, so that no member ever starts from one."""
-    restore_origin = view.identity.restore_origin
+    """Quarantine the PVCs of cancelled restores, so that no member ever starts from one.
+
+    The annotation alone never takes away the volume of a member that has joined the cluster.
+    """
+    restore_origin, configuration = view.identity.restore_origin, view.observed.configuration
+    joined = {peer.id for peer in configuration.members} if configuration else set()
     in_use = {restore_origin.uid if restore_origin else "", request.uid if request else ""}
     return tuple(
         quarantine(pvc, "its restore was cancelled")
         for pvc in view.observed.inventory.pvcs
         if pvc.restore and pvc.restore not in in_use
         if not pvc.quarantined and not pvc.deleting
+        if not pvc.nonce and pvc.member_id not in joined
     )
 
 
