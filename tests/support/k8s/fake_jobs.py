@@ -32,6 +32,7 @@ class BackupEnvironment(FaultyApiServer):
 
     # Backup ID -> parts written. PARTS + 1 means that the manifest is written too.
     store: dict[str, int] = field(default_factory=dict)
+    created: dict[str, str] = field(default_factory=dict)  # backup ID -> its manifest's time
     now: float = 1_800_000_000.0
     terminating: bool = False  # whether the namespace is being deleted
     # (exit code, termination message) with which the next running pods exit immediately.
@@ -254,11 +255,14 @@ class BackupEnvironment(FaultyApiServer):
             _terminate(pod, 0, '{"objects_removed": 4}')
         elif args["verb"] == "verify":
             level = "restore" if "--restore" in args else "checksum"
-            found = msgspec.json.encode(result(backup, level)).decode()
+            found = msgspec.json.encode(
+                result(backup, level, created=self.created.get(backup))
+            ).decode()
             exists = self.store.get(backup, 0) > PARTS and args["--cluster-id"] == CLUSTER_ID
             _terminate(pod, *((0, found) if exists else (78, '{"reason": "no_manifest"}')))
         elif not pod.get("begun"):
             pod["begun"] = True
+            self.created.setdefault(backup, iso(self.now))
             if self.store.get(backup, 0) <= PARTS:
                 self.store[backup] = 0
         elif self.store.get(backup, 0) <= PARTS:

@@ -6,7 +6,7 @@ from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names
-from fauna_operator.model.backups import COMPLETED, KIND, Backup
+from fauna_operator.model.backups import COMPLETED, FAILED, KIND, Backup
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Object
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
@@ -16,18 +16,18 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     """Read the backups that the schedule has created. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, {names.SCHEDULE: schedule.name})
     runs = [Backup.from_resource(item) for item in items if _is_run_of(item, schedule)]
-    # An inherited backup counts for nothing until a Job has verified it.
+    # Until a Job has verified an inherited backup, only its name counts.
     backups = tuple(_summary(b) for b in runs if not b.inherited or b.record.phase == COMPLETED)
-    others = (
-        *await _read_base_backups(kube, schedule),
-        *(_summary(b) for b in runs if b.record.is_rejected_claim),
-    )
+    unverified = [_summary(b) for b in runs if b.inherited and b.record.phase != COMPLETED]
+    rejected = (backup for backup in unverified if backup.phase == FAILED)
+    others = (*await _read_base_backups(kube, schedule), *rejected)
     inactive = {backup.name for backup in (*backups, *others) if not backup.active}
     restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
     name = schedule.spec.template.spec.cluster_ref.name
     cluster = await kube.get(names.KIND, schedule.namespace, name)
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
-    return Observation(backups, frozenset(restores.values()), others, hibernated)
+    times = tuple(backup.at for backup in unverified)
+    return Observation(backups, frozenset(restores.values()), others, hibernated, times)
 
 
 async def _read_base_backups(

@@ -96,6 +96,7 @@ class Observation(msgspec.Struct, frozen=True):
     # The base backups that followed restores, and inherited backups that failed verification.
     others: tuple[ScheduledBackup, ...] = ()
     cluster_hibernated: bool = False
+    unverified_times: tuple[float, ...] = ()  # of the runs whose names inherited backups have taken
 
 
 class SkipRuns(msgspec.Struct, frozen=True, tag=True):
@@ -153,7 +154,7 @@ def _expired(
 def _next_run(
     schedule: Schedule, observed: Observation, cron: CronSchedule, now: float
 ) -> PlanResult:
-    spec, last = schedule.spec, last_handled_time(schedule, observed.backups)
+    spec, last = schedule.spec, last_handled_time(schedule, observed)
     suspension = _suspension(spec, observed)
     if spec.immediate and last is None and not suspension:
         return (Create(backup_manifest(schedule, schedule.created)),)
@@ -197,11 +198,11 @@ def _due_run(
     return (Create(backup_manifest(schedule, due)),)
 
 
-def last_handled_time(schedule: Schedule, backups: tuple[ScheduledBackup, ...]) -> float | None:
+def last_handled_time(schedule: Schedule, observed: Observation) -> float | None:
     """Return the latest scheduled time that was run or skipped, or None if there is none."""
     recorded = schedule.record.last_schedule_time
-    times = [backup.at for backup in backups] + ([epoch(recorded)] if recorded else [])
-    return max(times, default=None)
+    times = [backup.at for backup in observed.backups] + ([epoch(recorded)] if recorded else [])
+    return max((*times, *observed.unverified_times), default=None)
 
 
 def backup_manifest(schedule: Schedule, at: float) -> dict[str, Any]:
@@ -236,7 +237,7 @@ def status(
 ) -> dict[str, Any]:
     """Return the complete status. `blocked` is why the schedule is waiting, or the last error."""
     spec, backups = schedule.spec, sorted(observed.backups, key=lambda backup: backup.at)
-    last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed.backups)
+    last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed)
     completed = [backup.completed_at for backup in backups if backup.phase == COMPLETED]
     record = msgspec.structs.replace(
         record,

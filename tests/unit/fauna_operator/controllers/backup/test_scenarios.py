@@ -493,13 +493,18 @@ def test_backup_with_a_restored_status_never_touches_the_data_of_the_original(
     env.put(restored)
     env.step()
     env.log.clear()
+    stored = dict(env.store)
 
     run(env)
+    assert finished == env.status("one").get("inherited", False)  # so its Job only reads
     env.remove("FaunaBackup", "one")
     run(env)
 
     assert ("FaunaBackup", "one") not in env.objects
-    assert not [line for line in env.log if line.startswith("create Job")]
+    assert ["create Job one-backup"] * finished == [
+        line for line in env.log if "create Job" in line
+    ]
+    assert stored == env.store
 
 
 def test_job_that_an_earlier_backup_of_this_name_left_without_an_owner_is_replaced() -> None:
