@@ -7,14 +7,16 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
 from fauna_operator.clients.admin_api import AdminSession
 from fauna_operator.clients.database_api import Connection, DatabaseClient
+from fauna_operator.controllers.database import observe
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
-from fauna_operator.errors import Refused, Stale
+from fauna_operator.errors import Refused, Stale, Unreachable
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object
@@ -319,6 +321,51 @@ def test_key_is_rotated_while_the_schema_is_invalid(shop: Scenario) -> None:
     shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
 
     assert "InvalidSchema" == shop.converge()["reason"]
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+
+
+@pytest.mark.parametrize("error", [Refused("too large"), Stale("changed"), Unreachable("slow")])
+def test_key_is_rotated_however_the_comparison_of_the_schema_fails(
+    shop: Scenario, error: Exception, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = shop.secret()
+    monkeypatch.setattr(PortClient, "post_schema", AsyncMock(side_effect=error))
+    shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
+
+    for _ in range(3):
+        shop.reconcile_once()
+
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+    assert "False" == find_condition(shop.status(), "Ready")["status"]
+
+
+def test_key_is_rotated_among_large_and_malformed_keys_that_claim_to_be_the_operators(
+    shop: Scenario, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(observe, "OTHER_KEYS_MAX", 2)
+    old = shop.secret()
+    for name in (*[f'"{"a" * 800_000}"'] * 3, "[1]", "null", *['"app"'] * 3):
+        data = f'{{ managedBy: "fauna-operator", name: {name} }}'
+        assert 200 == shop.query(f'Key.create({{ role: "server", data: {data} }}).id').status
+    shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
+
+    assert "True" == shop.converge()["status"]
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+    assert 1 == shop.query("Key.all().count()").data
+
+
+def test_key_is_rotated_while_the_secret_of_another_key_is_refused(
+    shop: Scenario, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = shop.secret()
+    monkeypatch.setattr(shop.kube, "create", AsyncMock(side_effect=Refused("exceeded quota")))
+    shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
+    shop.spec["keys"].insert(0, {"name": "first", "role": "server"})
+
+    for _ in range(2):
+        with pytest.raises(Refused, match="exceeded quota"):
+            shop.reconcile_once()
+
     assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
 
 

@@ -217,12 +217,8 @@ class Observer:
             if self._last_in_sync == (timeline, SchemaDiff(files, version)):
                 return SchemaDiff(files, version)
             diff = await self._diff(connection, database.spec.name, files)
-        except Stale:
-            return Blocked("Applying", "the schema changed while it was compared with the files")
         except OperatorError as error:
-            if isinstance(error, Refused) and error.code == str(HTTPStatus.BAD_REQUEST.value):
-                return Blocked("InvalidSchema", str(error))
-            return Blocked("ReconcileFailed", f"cannot compare the schema with the files: {error}")
+            return _schema_failure(error)
         if not diff.summary and diff.staging == "none":
             self._last_in_sync = timeline, diff
         return diff
@@ -257,6 +253,14 @@ class Observer:
         return msgspec.structs.replace(
             diff, staging=staged["status"], staging_summary=staged["pending_summary"]
         )
+
+
+def _schema_failure(error: OperatorError) -> Blocked:
+    if isinstance(error, Stale):
+        return Blocked("Applying", "the schema changed while it was compared with the files")
+    if isinstance(error, Refused) and error.code == str(HTTPStatus.BAD_REQUEST.value):
+        return Blocked("InvalidSchema", str(error))
+    return Blocked("ReconcileFailed", f"cannot compare the schema with the files: {error}")
 
 
 def _service_host(cluster: Desired) -> str:

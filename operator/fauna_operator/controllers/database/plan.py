@@ -107,7 +107,7 @@ def _keys(database: Database, observed: Observation, contents: Contents) -> Step
     yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
     is_staged = isinstance(contents.schema, SchemaDiff) and contents.schema.staging != "none"
     # Queries list the staged roles, which grant nothing yet. A role that a key has is active.
-    roles = frozenset(key.role for key in contents.keys) if is_staged else contents.roles
+    roles = frozenset(key.role for key in contents.keys).union(() if is_staged else contents.roles)
     for spec in declared.values():
         keys = [key for key in contents.keys if key.name == spec.name]
         yield from _key(database, observed, spec, keys, roles)
