@@ -28,7 +28,7 @@ from yaml import YAMLError
 
 from fauna_operator.clients.responses import read_body
 from fauna_operator.errors import InvalidName, Refused, Stale, Unreachable, error_message
-from fauna_operator.model.objects import Labels, Manifest, Object
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 
 TIMEOUT_S = 10.0
 # One reconcile makes about ten reads in parallel, and an open TLS connection was measured at 200
@@ -75,7 +75,9 @@ class KubernetesReader(Protocol):
         """Return the current object, or None if it does not exist."""
         ...
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
+    async def find(
+        self, kind: str, namespace: str, labels: Labels = ANY_LABELS
+    ) -> Sequence[Object]:
         """List the objects with these labels. Use "" for all namespaces or cluster-scoped kinds."""
         ...
 
@@ -135,7 +137,9 @@ class Kube:
         except (Stale, InvalidName):  # no object can have an invalid name
             return None
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
+    async def find(
+        self, kind: str, namespace: str, labels: Labels = ANY_LABELS
+    ) -> Sequence[Object]:
         """List objects. The request has no resourceVersion, so the result is never stale."""
         selector = ",".join(_term(key, value) for key, value in labels.items())
         query = [("labelSelector", selector)] if selector else []

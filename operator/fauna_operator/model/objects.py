@@ -8,6 +8,7 @@ Object = Mapping[str, Any]  # an object, or a part of one, that is only read
 Manifest = dict[str, Any]  # an object, or a part of one, that is being built or sent
 Key = tuple[str, str]  # the namespace and the name of an object
 Labels = Mapping[str, str]
+ANY_LABELS: Labels = {}  # selects every object
 
 
 def secret_data(secret: Object) -> dict[str, bytes]:

@@ -235,13 +235,14 @@ def _merge(base: Any, overlay: Any, field: str = "") -> Any:
         return overlay
     key, merged = MERGE_KEYS.get(field), list(base)
 
-    def identity(item: Any) -> Any:
-        return item.get(key) if key and isinstance(item, dict) else item
+    def identity(item: Any) -> bytes:
+        value = item.get(key) if key and isinstance(item, dict) else item
+        return msgspec.json.encode(value, order="sorted")
 
-    positions = [identity(item) for item in base]
+    # A dictionary, because searching a user's long lists would block the operator.
+    positions = {identity(item): at for at, item in reversed(list(enumerate(base)))}
     for item in overlay:
-        if identity(item) in positions:
-            at = positions.index(identity(item))
+        if (at := positions.get(identity(item))) is not None:
             merged[at] = item if field in REPLACED_ITEMS else _merge(merged[at], item)
         else:
             merged.append(item)

@@ -21,7 +21,7 @@ from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.errors import NameConflict, NotAllowed
 from fauna_operator.model import names
 from fauna_operator.model.desired import parse_spec
-from fauna_operator.model.objects import Labels, Manifest, Object
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.ownership import belongs_to_cluster, conflict_message
@@ -51,7 +51,9 @@ class NamespaceGuard:
             self._require("read", kind, name)
         return await self._kube.get(kind, namespace, name)
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> Sequence[Object]:
+    async def find(
+        self, kind: str, namespace: str, labels: Labels = ANY_LABELS
+    ) -> Sequence[Object]:
         """See `KubernetesReader.find`."""
         self._require("list", kind, namespace)
         return await self._kube.find(kind, namespace, labels)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fauna_operator.errors import Refused, Stale, Unreachable
-from fauna_operator.model.objects import Labels, Manifest
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 
 
 class Crash(BaseException):
@@ -53,7 +53,7 @@ class FaultyApiServer:
         found = self._visible_objects().get((kind, name))
         return copy.deepcopy(found) if found else None
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Manifest]:
+    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         self._begin_read()
         return [
             copy.deepcopy(item)

@@ -26,7 +26,7 @@ from fauna_operator.model import (
     Progress,
     names,
 )
-from fauna_operator.model.objects import Labels, Manifest
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.observed import Disk
 from fauna_operator.model.root_secrets import LoadedRootSecrets, stored_root_secrets
 from fauna_operator.pki import KeyPair
@@ -69,7 +69,7 @@ class ClusterEnvironment(FaultyApiServer):
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Manifest]:
+    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         found = await super().find(kind, namespace, labels)
         if self.shuffle is not None:
             self.shuffle.shuffle(found)

@@ -28,7 +28,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.objects import Labels, Manifest
+from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
@@ -84,7 +84,7 @@ class RestoreEnvironment(ClusterEnvironment):
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Manifest]:
+    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Manifest]:
         if kind == POD and names.JOB_NAME in labels:
             job = self._visible_objects().get(("Job", labels[names.JOB_NAME]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):

@@ -12,7 +12,7 @@ import pytest
 from fauna_operator.clients.kube import PATHS
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, WATCHED_KINDS
-from fauna_operator.model.objects import Labels
+from fauna_operator.model.objects import ANY_LABELS, Labels
 from support.chart import Object, of_kind, render
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
@@ -34,7 +34,7 @@ class RecordingEnvironment(ClusterEnvironment):
         self.permissions.add(permission(kind, "get"))
         return await super().get(kind, namespace, name)
 
-    async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Object]:
+    async def find(self, kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Object]:
         self.permissions.add(permission(kind, "list"))
         return await super().find(kind, namespace, labels)
 

@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 from kubernetes.aio.client import ApiClient, Configuration
 
+from fauna_operator.clients import kube
 from fauna_operator.clients.kube import CALLS_MAX, Kube
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model.objects import Object
@@ -100,3 +101,10 @@ def test_http_status_maps_to_error_class(status: int, kind: type[OperatorError])
         return
     with pytest.raises(kind, match="no"):
         asyncio.run(get_with_response(status, {}, {"message": "no"}))
+
+
+def test_oversized_response_is_not_mistaken_for_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kube, "NAMESPACED_BYTES_MAX", 1000)
+
+    with pytest.raises(Unreachable, match="the response is larger than"):
+        asyncio.run(get_with_response(200, {}, {**LEASE, "padding": "a" * 1000}))

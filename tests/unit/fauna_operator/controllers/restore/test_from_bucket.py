@@ -11,7 +11,7 @@ from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
 from fauna_operator.model import names
-from fauna_operator.model.objects import Labels, Object
+from fauna_operator.model.objects import ANY_LABELS, Labels, Object
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.metrics import Metrics
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
@@ -271,7 +271,7 @@ def hibernated(env: RestoreEnvironment) -> None:
 
 
 def volumes_not_listable(env: RestoreEnvironment) -> None:
-    async def find(kind: str, namespace: str, labels: Labels = {}) -> list[Object]:
+    async def find(kind: str, namespace: str, labels: Labels = ANY_LABELS) -> list[Object]:
         if kind == "PersistentVolume":
             raise Refused("forbidden")
         return await RestoreEnvironment.find(env, kind, namespace, labels)

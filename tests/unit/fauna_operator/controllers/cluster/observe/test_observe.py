@@ -23,7 +23,7 @@ from fauna_operator.model import (
     TransferLeadership,
     names,
 )
-from fauna_operator.model.objects import Labels, Object
+from fauna_operator.model.objects import ANY_LABELS, Labels, Object
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.writer import ResourceWriter
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
@@ -127,7 +127,9 @@ def test_nodes_and_volumes_are_unknown_without_permission() -> None:
     """A namespaced installation cannot read them, and must not conclude that they are gone."""
 
     class NamespacedEnvironment(ClusterEnvironment):
-        async def find(self, kind: str, namespace: str, labels: Labels = {}) -> list[Object]:
+        async def find(
+            self, kind: str, namespace: str, labels: Labels = ANY_LABELS
+        ) -> list[Object]:
             if kind == "Node":
                 raise Refused("forbidden")
             return await super().find(kind, namespace, labels)
