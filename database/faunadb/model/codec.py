@@ -174,7 +174,7 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     - `writes` are versioned key-value pairs. A value of None removes the key.
     - `request` is set if the write must be recorded in the idempotency table.
     - `response` is the response to return for a retry. It is None if it exceeds 4 KiB or contains a
-      secret, and `response_digest` then holds its SHA-256.
+      secret, and `response_digest` then holds its SHA-256. A query without writes has neither.
     """
 
     ts: int

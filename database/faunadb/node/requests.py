@@ -152,6 +152,7 @@ class Write(msgspec.Struct):
     deadline_s: float
     done: Done
     has_waited: bool = False  # for a reservation; see `leader/reservations.py`
+    is_recorded: bool = False  # an earlier attempt has recorded that this request wrote nothing
 
 
 class Read(msgspec.Struct):

@@ -66,7 +66,12 @@ from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
-from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
+from faunadb.store.replicated.idempotency import (
+    REQUEST_HORIZON_US,
+    IdempotencyRecord,
+    is_in_window,
+    response_to_store,
+)
 from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 
@@ -122,6 +127,14 @@ _TIME_STEPPED = (
 _RESPONSE_NOT_STORED = (
     "This request was already applied, but its response was not stored. "
     "Do not send it again; read the data to see the result."
+)
+_NOW_WRITES = QueryResponse(
+    Contended.http_status,
+    b'{"code":"contended_transaction","message":"An earlier attempt of this request wrote nothing, '
+    b'and the data has changed since. Nothing was applied. Retry with a new request ID."}',
+    "",
+    0,
+    0,
 )
 
 
@@ -316,7 +329,7 @@ class Leader:
     def _handle_retry(self, write: Write, now_us: int | None) -> bool:
         """Handle a request whose ID is already known or is outside the deduplication window.
 
-        Return False if the request is new and must be evaluated.
+        Return False if the request must be evaluated, because it is new or has written nothing.
         """
         query, done = write.query, write.done
         if query.request is None:
@@ -337,14 +350,19 @@ class Leader:
                 done(_request_id_out_of_range(query.request, time_us))
             return True
         known = self._tip.find(query)
-        if known is None:
-            return False
+        return known is not None and self._replay(write, known)
+
+    def _replay(self, write: Write, known: IdempotencyRecord) -> bool:
+        """Respond to a request that is in the log, or return False if it has written nothing."""
         if self.proposals.join(write):
             return True
+        if known.wrote_nothing:
+            write.is_recorded = True
+            return False
         if known.response is None:
-            done(OutcomeUnknown(_RESPONSE_NOT_STORED))
+            write.done(OutcomeUnknown(_RESPONSE_NOT_STORED))
         else:
-            self._reply_when_confirmed(known.response, done)
+            self._reply_when_confirmed(known.response, write.done)
         return True
 
     def _evaluate(
@@ -452,9 +470,10 @@ class Leader:
             self._reply_when_confirmed(evaluated.response, done)
         elif _is_too_large(evaluated.response):
             done(InvalidRequest(_RESPONSE_TOO_LARGE))
-        elif not writes and not _needs_idempotency_record(query, evaluated):
+        elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
             self._ensure_ceiling_above(ts)
-            self._reply_when_confirmed(fill_txn_time(evaluated.response, ts), done)
+            response = _NOW_WRITES if writes else evaluated.response
+            self._reply_when_confirmed(fill_txn_time(response, ts), done)
         elif not self._tip.is_open:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:
@@ -532,9 +551,8 @@ class Leader:
         query, effects = write.query, evaluated.effects
         response = fill_txn_time(evaluated.response, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-        stored_response, digest = (
-            (None, b"") if query.request is None else response_to_store(response, effects)
-        )
+        is_stored = query.request is not None and evaluated.writes
+        stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
         fields = ts, self._ceiling_us, writes, query.request, stored_response, digest
         audit = effects.audit
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
@@ -640,5 +658,6 @@ def _needs_idempotency_record(query: Query, evaluated: Evaluated) -> bool:
     An earlier attempt of a retried request may still arrive. Without the record it would be
     evaluated, and could write after the client received a response saying that nothing was written.
     A caller without a privilege to write needs no record, and must not be able to fill the log.
+    The record holds no response, which could quote the query or store text beyond a quota.
     """
     return query.request is not None and query.attempt > 1 and evaluated.effects.may_write

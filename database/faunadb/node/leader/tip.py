@@ -13,8 +13,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
 
-import msgspec
-
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
@@ -30,7 +28,11 @@ from faunadb.raft.entries import Entry, Index, Term
 from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.replicated.idempotency import RequestTable, is_eviction_overdue
+from faunadb.store.replicated.idempotency import (
+    IdempotencyRecord,
+    RequestTable,
+    is_eviction_overdue,
+)
 from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.schema import SchemaCache
@@ -50,12 +52,6 @@ BACKGROUND_STEP_S_MAX = 0.005
 SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
-
-
-class KnownRequest(msgspec.Struct, frozen=True):
-    """A request ID that is already in the log. `response` is None if it was not stored."""
-
-    response: QueryResponse | None
 
 
 class LeaderTip:
@@ -241,11 +237,10 @@ class LeaderTip:
         if changes_schema(transaction.writes):
             self._schemas.forget_latest()
 
-    def find(self, query: Query) -> KnownRequest | None:
+    def find(self, query: Query) -> IdempotencyRecord | None:
         """Look up the query's request ID in the tip. Return None if the ID is new."""
         assert query.request is not None
-        known = self._overlay.find_request(self._view().requests, query.request)
-        return None if known is None else KnownRequest(known.response)
+        return self._overlay.find_request(self._view().requests, query.request)
 
     @property
     def is_open(self) -> bool:

@@ -50,12 +50,16 @@ class IdempotencyRecord(msgspec.Struct, frozen=True, array_like=True):
     """The stored outcome of a request that committed at `ts`.
 
     `response` is None if it was too large or contained a secret. `response_digest` then holds its
-    SHA-256.
+    SHA-256. A request that wrote nothing has neither.
     """
 
     ts: int
     response: QueryResponse | None
     response_digest: bytes
+
+    @property
+    def wrote_nothing(self) -> bool:
+        return self.response is None and not self.response_digest
 
 
 def response_to_store(
@@ -63,11 +67,13 @@ def response_to_store(
 ) -> tuple[QueryResponse | None, bytes]:
     """Return (response, b"") for a response of up to 4 KiB, and (None, its SHA-256) otherwise.
 
-    A response to a write of a key or token is never stored, because it may reveal the secret.
+    `response` belongs to a query that has written. Only its result and its numbers are kept,
+    because the summary and the static type quote the query, which may contain a password. A
+    response to a write of a key or token is never stored, because it may reveal the secret.
     """
-    if response.password_checks:
-        response = msgspec.structs.replace(response, password_checks=())
-    size = len(response.data) + 4 * len(response.summary) + len(response.stats)  # An upper bound.
+    if response.summary or response.static_type or response.password_checks:
+        response = msgspec.structs.replace(response, summary="", static_type="", password_checks=())
+    size = len(response.data) + len(response.stats)
     if size + _RESPONSE_OVERHEAD_BYTES <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
         return response, b""
     encoded = _encode(response)

@@ -30,11 +30,10 @@ from faunadb.node.cluster.clock import TimestampCounter
 from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, Leader
 from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX
 from faunadb.node.leader.reservations import ReservationCounts
-from faunadb.node.leader.tip import KnownRequest
 from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
 from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, Term
-from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US
+from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, IdempotencyRecord
 from faunadb.store.writes.effects import Effects, ReadSet
 
 NOW_US = 1_800_000_000_000_000
@@ -56,7 +55,7 @@ class FakeTip:
         self.result: Evaluated | FaunaError | None = Evaluated(OK, WRITE)
         self.workers: list[Callable[[Evaluated | FaunaError], None]] = []
         self.valid, self.has_expired, self.is_open, self.closed = True, False, True, False
-        self.known: dict[RequestId, KnownRequest] = {}
+        self.known: dict[RequestId, IdempotencyRecord] = {}
         self.background_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
@@ -104,7 +103,7 @@ class FakeTip:
         step = self.background_steps.pop() if self.background_steps else None
         return step if may_grow or isinstance(step, RemoveVersions) else None
 
-    def find(self, query: Query) -> KnownRequest | None:
+    def find(self, query: Query) -> IdempotencyRecord | None:
         assert query.request is not None
         return self.known.get(query.request)
 
@@ -255,7 +254,8 @@ def test_error_response_to_retry_is_logged() -> None:
 
     assert isinstance(entry, Transaction)
     assert () == entry.writes
-    assert entry.response is not None
+    assert entry.request is not None
+    assert entry.response is None, "an error can quote the query"
     assert [400] == statuses(outcomes)
 
 
@@ -306,7 +306,9 @@ def test_proposed_write_has_unknown_outcome_after_deadline() -> None:
     harness.clock.s += 1
     harness.leader.proposals.expire(harness.clock.s)
     assert [OutcomeUnknown] == statuses(outcomes)
-    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(None)
+    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = IdempotencyRecord(
+        1, None, b"digest"
+    )
     again = harness.submit(query_with_id())
     harness.leader.proposals.expire(harness.clock.s)
     harness.commit()
@@ -322,11 +324,11 @@ def test_known_request_returns_stored_response() -> None:
     harness = LeaderHarness()
     request = query_with_id().request
     assert request is not None
-    harness.tip.known[request] = KnownRequest(OK)
+    harness.tip.known[request] = IdempotencyRecord(1, OK, b"")
     outcomes = harness.submit(query_with_id())
     assert [] == outcomes
     harness.confirm_leadership()
-    harness.tip.known[request] = KnownRequest(None)
+    harness.tip.known[request] = IdempotencyRecord(1, None, b"digest")
 
     assert [200, OutcomeUnknown] == statuses([*outcomes, *harness.submit(query_with_id())])
     assert [] == harness.commit()
@@ -462,7 +464,7 @@ def test_concurrent_attempts_share_one_log_entry() -> None:
     slow = harness.submit(query_with_id())
     harness.tip.result = Evaluated(OK, WRITE)
     fast = harness.submit(query_with_id(attempt=2))
-    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(OK)
+    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = IdempotencyRecord(1, OK, b"")
     harness.tip.workers[0](Evaluated(OK, WRITE))
 
     assert 1 == len(harness.commit())
