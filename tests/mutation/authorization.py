@@ -6,6 +6,10 @@ CASES = "tests/unit/faunadb/fql/test_authorization.py"
 RANDOM = (
     "tests/unit/faunadb/fql/test_non_interference.py::test_hidden_documents_do_not_affect_responses"
 )
+LATER = (
+    "tests/unit/faunadb/fql/test_non_interference.py"
+    "::test_later_grant_does_not_reveal_earlier_versions"
+)
 
 AUDIT = "tests/unit/faunadb/node/test_audit.py"
 CALLERS = "tests/unit/faunadb/node/query/test_caller_cache.py"
@@ -121,5 +125,33 @@ MUTATIONS = (
         old="        delete_secrets(rt, Ref(coll, doc_id), is_new=True)\n",
         new="",
         test=f"{CASES}::test_token_and_password_end_with_their_document",
+    ),
+    Mutation(
+        name="cursor reads its snapshot with privileges that were granted later",
+        file="fql/runtime/authorization.py",
+        old="    if allowed and is_past:\n",
+        new="    if False:\n",
+        test=LATER,
+    ),
+    Mutation(
+        name="next cursor records a later grant for the earlier snapshot",
+        file="fql/runtime/authorization.py",
+        old="        return rt.past.privileges\n",
+        new="        pass\n",
+        test=LATER,
+    ),
+    Mutation(
+        name="function that was granted later reads the snapshot of a cursor",
+        file="fql/runtime/calls.py",
+        old="        and not could_call_in_past(rt, definition, args)\n",
+        new="        and False\n",
+        test=LATER,
+    ),
+    Mutation(
+        name="event is judged by privileges that were granted later",
+        file="node/query/feeds.py",
+        old="elif change.ts <= feed.context.roles_since_us:",
+        new="elif False:",
+        test=LATER,
     ),
 )

@@ -152,11 +152,16 @@ class QueryView:
             computer=self._computer,
         )
 
-    def with_schema_at(self, ts: int) -> "QueryView":
-        """Return a view like `at` that uses the schema of that time. The horizon is not checked."""
+    def with_schema_at(self, ts: int, known: Schema | None = None) -> "QueryView":
+        """Return a view like `at` that uses the schema of that time. The horizon is not checked.
+
+        `known` is an earlier result's schema, which is used if it has the right version.
+        """
         view, reader, scope = self.at(ts), self._buffer.reader, self.schema.scope
         if ts < self.schema.version:
-            view.schema = load_schema(reader, scope, schema_version(reader, scope, ts))
+            version = schema_version(reader, scope, ts)
+            is_known = known is not None and known.version == version
+            view.schema = known if known and is_known else load_schema(reader, scope, version)
         return view
 
     def save(self, lookups_max: int) -> SavedView | None:

@@ -173,6 +173,13 @@ class MemoryView:
     def inspect(self, child: Document) -> "MemoryView":
         return MemoryDatabase().view()  # A child database has no contents in this store.
 
+    def at(self, ts: int) -> "MemoryView":
+        return MemoryView(self._database, ts, self.schema)
+
+    def with_schema_at(self, ts: int) -> "MemoryView":
+        """Return `at(ts)`, because this fake keeps only the current schema."""
+        return self.at(ts)
+
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         document = self._find((coll, doc_id), at)
         now = self._ts if at is None else at

@@ -19,6 +19,8 @@ authenticated, but has only the baseline privileges.
 
 import msgspec
 
+from faunadb.errors import Unauthorized
+from faunadb.fql.auth.access_providers import find_provider
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.runtime.authorization import (
     BUILT_IN_ROLES,
@@ -60,6 +62,18 @@ def authenticate(
     if role == "admin" or (role == "server" and scope.startswith(DOCUMENT_SCOPES)):
         return _scope_context(rt, scope)
     raise unauthorized()
+
+
+def roles_in(rt: Runtime) -> tuple[str, ...]:
+    """Return the roles that the identity or the JWT of `rt.context` has in the view of `rt`."""
+    identity, payload = rt.context.identity, rt.context.payload
+    try:
+        if identity is not None:
+            return _member_roles(rt, identity)
+        provider = None if payload is None else find_provider(rt.view, payload["iss"])
+        return () if provider is None else _jwt_context(rt, provider).roles
+    except Unauthorized:
+        return ()
 
 
 def _scope_context(rt: Runtime, scope: str) -> Context:

@@ -4,7 +4,7 @@ Tokens are stateless, so any member can resume one. A token is the Base64 encodi
 body that AES-SIV (RFC 5297) encrypts and authenticates:
 
     [version, kind, scope, incarnation, issuer, time of issue, snapshot or null, page size,
-     position, set]
+     position, set, the issuer's privileges at the snapshot]
 
 The set is stored as its tree (see `sets.py`). Its functions are stored as source text with their
 captured values, which the client may not be allowed to see. `cursor_authors` decides with which
@@ -29,6 +29,8 @@ from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, en
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.sets import SETS, AllSet, IndexSet, freeze_order
+from faunadb.fql.runtime.authorization import snapshot_privileges
+from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.registry import GLOBALS
@@ -44,6 +46,7 @@ from faunadb.fql.runtime.state import (
     Id,
     Lambda,
     Module,
+    Privileges,
     ReadTime,
     Runtime,
     SetValue,
@@ -63,7 +66,7 @@ from faunadb.model.values import (
     resolved,
 )
 
-VERSION = 4
+VERSION = 5
 KEY_BYTES = 32
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
@@ -77,7 +80,8 @@ class DecodedCursor(NamedTuple):
 
     `snapshot` is the time at which to read the page or to start the events, or None for now.
     Unlike the start of the events, `issued_us` is always authenticated. `context` holds the
-    privileges with which to read the page.
+    privileges with which to read the page. `privileges` are those that the caller had at the
+    snapshot, or None if another caller issued the cursor.
     """
 
     source: SetValue
@@ -86,6 +90,7 @@ class DecodedCursor(NamedTuple):
     snapshot: int | None
     issued_us: int
     context: Context
+    privileges: Privileges | None
 
 
 def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
@@ -113,14 +118,11 @@ def encode_event_source(rt: Runtime, source: EventSource) -> str:
     )
 
 
-def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None, int]:
-    """Return an event source, its start time or None to start now, and its time of issue.
-
-    The times are in microseconds. Raises `invalid_cursor`.
-    """
+def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, DecodedCursor]:
+    """Return an event source and the other contents of its token. Raises `invalid_cursor`."""
     cursor = decode_cursor(rt, token, "events")
     fields = tuple(tuple(path) for path in cursor.position)
-    return EventSource(cursor.source, fields), cursor.snapshot, cursor.issued_us
+    return EventSource(cursor.source, fields), cursor
 
 
 def _encrypt_token(
@@ -129,7 +131,8 @@ def _encrypt_token(
     context = rt.context
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, encode_issuer(rt),
-         rt.view.snapshot_ts, snapshot, size, _encode(rt, position), _encode(rt, source)]
+         rt.view.snapshot_ts, snapshot, size, _encode(rt, position), _encode(rt, source),
+         _encode(rt, list(snapshot_privileges(rt)))]
     )  # fmt: skip
     rt.charge(len(body) >> 5)
     return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
@@ -164,7 +167,7 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
     try:
         decoded: Any = decode_value(body)
         version, token_kind, scope, incarnation, issuer, issued_us, *page = decoded
-        snapshot, size, position, tree = page
+        snapshot, size, position, tree, held = page
     except (Malformed, ValueError, TypeError):
         raise invalid_cursor() from None
     if (version, token_kind, scope, incarnation) != (
@@ -175,17 +178,33 @@ def decode_cursor(rt: Runtime, text: str, kind: str = "page") -> DecodedCursor:
         position, tree = resolved(position, time), resolved(tree, time)
         snapshot = time.micros if kind == "events" else snapshot
     authors = CursorAuthors(rt, issuer)
-    if kind == "page" and not authors.is_own and rt.caller.role not in SERVER_ROLES:
-        snapshot = None
     decoder = _Decoder(rt, authors)
+    roles, token_id, payload = decoder.decode(held)
+    privileges = Privileges(tuple(roles), token_id, payload) if authors.is_own else None
+    is_limited_page = kind == "page" and rt.caller.role not in SERVER_ROLES
+    if is_limited_page and not _is_same_caller(rt, privileges, snapshot):
+        snapshot = None
     source = decoder.decode(tree)
     assert isinstance(source, SetValue)
     assert isinstance(size, int)
     assert size <= PAGE_SIZE_MAX
     assert snapshot is None or isinstance(snapshot, int)
     return DecodedCursor(
-        source, decoder.decode(position), size, snapshot, issued_us, authors.context
+        source, decoder.decode(position), size, snapshot, issued_us, authors.context, privileges
     )
+
+
+def _is_same_caller(rt: Runtime, held: Privileges | None, ts: int | None) -> bool:
+    """Return whether the caller had the same key or claims at `ts`, and its identity is known."""
+    caller = rt.caller
+    if held is None or ts is None or not caller.key_ts <= ts <= rt.view.snapshot_ts:
+        return False
+    if not held.has_claims_of(caller):
+        return False
+    if caller.identity is None or caller.roles_since_us <= ts:
+        return True
+    rt.charge(READ_STEPS)
+    return rt.view.at(ts).get(caller.identity.coll, caller.identity.id) is not None
 
 
 # ---------------------------------------------------------------- values

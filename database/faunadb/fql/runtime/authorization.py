@@ -9,6 +9,8 @@ asks `may_read_all` first, which gives the same answer once if it cannot depend 
 Writes check `require_privilege` first, and `authorize` once the predicate's arguments are known.
 Event streams and feeds check `may_list` when the source is created and opened. They check
 `may_read` on the document before and after each event, using a `Runtime` at the time of that event.
+A cursor or an event source fixes a time in the past. A version of that time needs the `read`
+privilege both now and then (`Runtime.past`), so that a later grant does not reveal it.
 See safety rules 31 and 32 in `docs/internals/safety.md`.
 
 A predicate runs read-only with the `server` role and may call functions. It sees the caller's
@@ -17,24 +19,31 @@ identity and token. Any result other than true, including an error, denies the a
 Note: predicates consume the query's steps. Running out raises `OverBudget` and is not a denial.
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, TypeVar
 
 import msgspec
 
 from faunadb.errors import QueryError
+from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.state import (
     READ,
     SERVER_ROLES,
+    BoundMethod,
     Context,
     Doc,
+    EventSource,
     Lambda,
     LambdaCode,
+    Past,
+    Privileges,
     ReadTime,
     Runtime,
+    SetValue,
+    UserFunction,
 )
-from faunadb.fql.runtime.view import Document
+from faunadb.fql.runtime.view import Document, View
 from faunadb.model.schema import USER_COLLECTION_MIN, FunctionDefinition, Schema, SystemCollection
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
@@ -61,6 +70,8 @@ _OWNER_ACTIONS: dict[int, tuple[str, ...]] = {
     SystemCollection.TOKEN: ("read", "delete"),
     SystemCollection.CREDENTIAL: ("read",),
 }
+_PAST_EPOCH = -2  # No query has it, so none uses a version that `Past.runtime` cached on a `Doc`.
+T = TypeVar("T")
 
 
 class Grant(msgspec.Struct, frozen=True):
@@ -110,6 +121,8 @@ def may_read_all(rt: Runtime, coll: int, at: int | None) -> bool:
     """Return whether `may_read` allows every version of a collection at `at`, with no predicate."""
     if not _collection_grant(rt, _read_action(rt, at), coll).always:
         return False
+    if _needs_past_privilege(rt, at) and not _in_past(rt, _collection_grant, "read", coll).always:
+        return False
     past = at if type(at) is ReadTime else rt.past_snapshot
     if past is None or past.author is rt.context:
         return True
@@ -131,7 +144,8 @@ def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None)
         return _built_in_role_allows(context.role, "read", document.coll)
     action = _read_action(rt, at)
     grant = _collection_grant(rt, action, document.coll)
-    if grant.always or _owner_may(context, action, document):
+    is_past = rt.past is not None and _needs_past_privilege(rt, at)
+    if (grant.always and not is_past) or _owner_may(context, action, document):
         return True
     if grant.never:
         return False
@@ -142,6 +156,8 @@ def _may_read_version(rt: Runtime, doc: Doc, document: Document, at: int | None)
     if at is not None and at != rt.base_at:
         version.at = version.version_at = int(at)  # Its references are followed at the same time.
     allowed = _grant_allows(rt, grant, (version,))
+    if allowed and is_past:
+        allowed = _was_readable(rt, doc, document, at)
     doc.read_decision = (context.roles, document, allowed)
     return allowed
 
@@ -241,6 +257,105 @@ def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:
     found = Doc(doc.coll, doc.id, name=doc.name)
     found.version, found.epoch = document, rt.epoch
     return found
+
+
+# ---------------------------------------------------------------- earlier privileges
+
+
+def past_of(rt: Runtime, then: View, privileges: Privileges, present: View) -> Past:
+    """Return the value of `rt.past` for a caller that had `privileges` in the view `then`."""
+    runtime = Runtime(then, rt.caller, rt.compiler, steps_left=0, epoch=_PAST_EPOCH)
+    return Past(privileges, runtime, present)
+
+
+def snapshot_privileges(rt: Runtime) -> Privileges:
+    """Return the caller's privileges at the time that is being read, for a cursor to record."""
+    if rt.past_snapshot is not None:
+        return Privileges()  # They are unknown. The caller reads this time with `history_read`.
+    if rt.past is not None:
+        return rt.past.privileges
+    return Privileges(rt.caller.roles, rt.caller.token, rt.caller.payload)
+
+
+def could_call_in_past(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> bool:
+    """Return whether the same function existed at `rt.past`, and the caller could make this call.
+
+    Arguments that may contain code are never passed to a predicate of that time.
+    """
+    assert rt.past is not None
+    if rt.past.runtime.schema.functions.get(function.id) != function:
+        return False
+    if not rt.past.privileges.has_claims_of(rt.caller):
+        return False  # The function may decide by `Query.token()`.
+    if rt.context.role:
+        return True
+    grant = _in_past(rt, _find_grant, "call", (function.name, function.alias))
+    return grant.always or (_is_data(rt, args) and _in_past(rt, _grant_allows, grant, args))
+
+
+def _is_data(rt: Runtime, values: Iterable[Any]) -> bool:
+    for value in values:
+        rt.charge(1)
+        if isinstance(value, Lambda | UserFunction | BoundMethod | SetValue | EventSource):
+            return False
+        items = value.values() if type(value) is dict else value if type(value) is list else ()
+        if items and not _is_data(rt, items):
+            return False
+    return True
+
+
+def _needs_past_privilege(rt: Runtime, at: int | None) -> bool:
+    """Return whether a read at `at` uses `read` with user-defined roles for an earlier time."""
+    if rt.past is None or rt.context.role or _read_action(rt, at) != "read":
+        return False
+    return at is not None or rt.view is not rt.past.present
+
+
+def _was_readable(rt: Runtime, doc: Doc, document: Document, at: int | None) -> bool:
+    """Return whether a version of the time `rt.past` reveals nothing that a later grant hides.
+
+    That is so if the caller could read it then, has `history_read` for it, or gets it on a page
+    while it is still the current version.
+    """
+    assert rt.past is not None
+    if _in_past(rt, _could_read, doc, document, rt.schema):
+        return True
+    history = _collection_grant(rt, "history_read", document.coll)
+    version = predicate_document(rt, doc, document)
+    version.at = version.version_at = at
+    if _grant_allows(rt, history, (version,)):
+        return True
+    if at is None:
+        return False
+    rt.charge(READ_STEPS)
+    current = rt.past.present.get(document.coll, document.id)
+    rt.charge_bytes_read()
+    return current is not None and current.ts == document.ts
+
+
+def _could_read(then: Runtime, doc: Doc, document: Document, current: Schema) -> bool:
+    grant = _collection_grant(then, "read", document.coll)
+    if not grant.predicates:
+        return grant.always
+    if then.schema is not current:  # Its predicate expects the fields from before any migration.
+        then.charge(READ_STEPS)
+        document = then.view.get(document.coll, document.id) or document
+        then.charge_bytes_read()
+    return _grant_allows(then, grant, (predicate_document(then, doc, document),))
+
+
+def _in_past(rt: Runtime, function: Callable[..., T], *args: Any) -> T:
+    """Call `function` with the runtime of `rt.past`, as the current context was at that time."""
+    assert rt.past is not None
+    (roles, token, payload), then, context = rt.past.privileges, rt.past.runtime, rt.context
+    if context.function_role:
+        roles = context.roles
+    then.context = context.child(roles=roles, token=token, payload=payload)
+    then.steps_left, then.depth = rt.steps_left, rt.depth
+    try:
+        return function(then, *args)
+    finally:
+        rt.steps_left = then.steps_left
 
 
 # ---------------------------------------------------------------- grants

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.authorization import as_role, may_call
+from faunadb.fql.runtime.authorization import as_role, could_call_in_past, may_call
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import (
     expected_argument,
@@ -83,7 +83,32 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
         raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
     if definition.signature is not None:
         check_arguments(rt, definition, args)
-    return rt.run_as(_body_context(rt, definition), rt.call, Lambda(code, []), args)
+    context = _body_context(rt, definition)
+    if (
+        rt.past is not None
+        and context.function_role
+        and not rt.in_predicate
+        and not could_call_in_past(rt, definition, args)
+    ):
+        return rt.run_as(context, _call_in_present, rt, Lambda(code, []), args)
+    return rt.run_as(context, rt.call, Lambda(code, []), args)
+
+
+def _call_in_present(rt: Runtime, body: Lambda, args: Sequence[Any]) -> Any:
+    """Call a function on current data, because its role would reveal versions of `rt.past`."""
+    assert rt.past is not None
+    saved = rt.view, rt.past, rt.at, rt.base_at
+    unpaid_bytes = rt.view.bytes_read - rt.bytes_charged
+    rt.view, rt.past, rt.at, rt.base_at = rt.past.present, None, rt.explicit_at, None
+    rt.bytes_charged = rt.view.bytes_read - unpaid_bytes
+    rt.epoch += 1  # The versions that are cached in documents belong to the other time.
+    try:
+        return rt.call(body, args)
+    finally:
+        unpaid_bytes = rt.view.bytes_read - rt.bytes_charged
+        rt.view, rt.past, rt.at, rt.base_at = saved
+        rt.bytes_charged = rt.view.bytes_read - unpaid_bytes
+        rt.epoch += 1
 
 
 def _body_context(rt: Runtime, definition: FunctionDefinition) -> Context:

@@ -20,7 +20,7 @@ cited here are in `docs/internals/safety.md`.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
 
@@ -41,6 +41,7 @@ STRING_UNITS_MAX = 16_777_216
 FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a document.
 # The built-in roles that can read every user document and its history.
 SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
+_RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
 T = TypeVar("T")
 
 
@@ -336,6 +337,8 @@ class Context(msgspec.Struct, frozen=True):
       rejects older cursors (safety rule 25).
     - `random_bytes` generates the secrets of keys and tokens.
     - `password_checks` collects the request's checks, by credential ID and digest of the input.
+    - `key_ts` is the time of the last write of the caller's key, or 0 without a key.
+    - `roles_since_us` is a time since which neither the caller's roles nor the schema have changed.
 
     Each change of privileges within a query creates a child context, so contexts form a tree whose
     root is the query's caller.
@@ -357,6 +360,8 @@ class Context(msgspec.Struct, frozen=True):
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # Whether to report performance hints.
+    key_ts: int = 0
+    roles_since_us: int = 0
     parent: "Context | None" = None
     depth: int = 0
     function_role: str = ""
@@ -376,6 +381,30 @@ class Context(msgspec.Struct, frozen=True):
         if self.capped:
             return self
         return self.child(role="server" if self.role == "admin" else self.role, capped=True)
+
+
+class Privileges(NamedTuple):
+    """The fields of a `Context` that determine what a caller with limited privileges may do."""
+
+    roles: tuple[str, ...] = ()
+    token: int | None = None
+    payload: dict[str, Any] | None = None
+
+    def has_claims_of(self, caller: Context) -> bool:
+        """Return whether the JWT of `caller`, if any, is at most a renewal of this one."""
+        return (self.payload or {}) | _RENEWED_CLAIMS == (caller.payload or {}) | _RENEWED_CLAIMS
+
+
+class Past(NamedTuple):
+    """The earlier time at which a page or an event is read, with the caller's privileges then.
+
+    `runtime` has the data and the schema of that time, and only evaluates privileges. `present` is
+    the view at the time of the request.
+    """
+
+    privileges: Privileges
+    runtime: "Runtime"
+    present: View
 
 
 class Compiler(Protocol):
@@ -444,6 +473,7 @@ class Runtime:
     own_writes: int = 0
     # Set if the snapshot itself is in the caller's past, as for an event before its source existed.
     past_snapshot: ReadTime | None = None
+    past: Past | None = None  # Set if `read` also requires the privileges of an earlier time.
     is_on_loop: bool = False  # True if `OverBudget` moves the query to a worker.
     is_importing: bool = False  # True while an imported schema is written, which may be outdated.
     in_predicate: bool = False  # True while a role predicate runs.

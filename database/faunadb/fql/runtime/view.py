@@ -155,6 +155,14 @@ class View(Protocol):
         """
         ...
 
+    def at(self, ts: int) -> "View":
+        """Return a read-only view of this database at `ts`, with the current schema."""
+        ...
+
+    def with_schema_at(self, ts: int) -> "View":
+        """Return a view like `at` that uses the schema of that time."""
+        ...
+
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return a document, or None if it is missing, deleted or expired."""
         ...

@@ -35,12 +35,13 @@ from faunadb.fql.executor.sets import (
     page,
     read_all,
 )
+from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
 from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import expected_argument, query_error
 from faunadb.fql.runtime.registry import method, register_instance
-from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, Cursor, Runtime, SetValue
+from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, SERVER_ROLES, Cursor, Runtime, SetValue
 from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
 register_instance("Set#", *SETS.values())
@@ -82,15 +83,21 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
 def _resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
     source, snapshot = cursor.source, cursor.snapshot
     _check_index_privileges(rt, source)
-    saved = rt.at, rt.base_at
+    saved = rt.at, rt.base_at, rt.past
     if snapshot is not None and snapshot != rt.view.snapshot_ts:
         rt.at = rt.base_at = snapshot
+        if rt.caller.role not in SERVER_ROLES:
+            assert cursor.privileges is not None, "another caller's cursor has no snapshot"
+            then = rt.view.with_schema_at(snapshot)
+            rt.charge(0 if then.schema is rt.schema else then.schema.size_bytes >> 8)
+            present = rt.view if rt.past is None else rt.past.present
+            rt.past = past_of(rt, then, cursor.privileges, present)
     elif snapshot is not None and rt.writes:  # This query created the cursor before it wrote.
         source = freeze_order_at(rt, source, snapshot - 1)
     try:
         return page_object(rt, source, size, cursor.position)
     finally:
-        rt.at, rt.base_at = saved
+        rt.at, rt.base_at, rt.past = saved
 
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:

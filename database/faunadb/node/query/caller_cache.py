@@ -98,12 +98,16 @@ def _size_bytes(caller: Caller, entry: _Entry) -> int:
 
 
 class WatchedView:
-    """A `View` that notes whether it is used for more than looking up current documents."""
+    """A `View` that notes whether it is used for more than looking up current documents.
+
+    Unless it is, every snapshot from `unchanged_since_us` on gives the same results.
+    """
 
     def __init__(self, view: QueryView) -> None:
         self._view = view
         self.schema = view.schema
         self.is_repeatable = True
+        self.unchanged_since_us = view.schema.version
 
     @property
     def bytes_read(self) -> int:
@@ -111,7 +115,10 @@ class WatchedView:
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         self.is_repeatable &= at is None
-        return self._view.get(coll, doc_id, at=at)
+        found = self._view.get(coll, doc_id, at=at)
+        written_us = self._view.snapshot_ts if found is None else found.ts or 0
+        self.unchanged_since_us = max(self.unchanged_since_us, written_us)
+        return found
 
     def __getattr__(self, name: str) -> Any:
         self.is_repeatable = False

@@ -42,6 +42,7 @@ from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import (
     PROGRAMS_CACHED_MAX,
     PreparedQuery,
@@ -173,7 +174,8 @@ class QueryEngine:
             reader=reader,
             schema=schema,
             context=context,
-            view_at=view.at,
+            view=view,
+            caller=query.caller,
             ts=params.ts,
             budget=params.budget,
             is_late=params.is_late,
@@ -224,6 +226,8 @@ class QueryEngine:
         compiler = within_budget(compiler_of(view.schema), budget)
         watched = WatchedView(view)
         context = authenticate(watched, context, compiler, secret, scope, budget.steps_max)
+        if context.role not in SERVER_ROLES:
+            context = with_role_times(context, secret, watched, view.snapshot_ts)
         return view, context, watched.is_repeatable and not self._password_checks
 
     def forget_uncommitted(self) -> None:

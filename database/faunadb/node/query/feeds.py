@@ -8,9 +8,9 @@ supplies the changes that its subscription received.
 A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
 points after the last change processed, even if that change failed.
 
-An event from before its source was issued shows past versions, so it requires `history_read`. For
-a caller that cannot read every document, `stats`, `has_next` and the cursors depend only on its own
-events.
+An event from before its source was issued shows past versions, so it requires `history_read`. A
+later event requires the privileges that the caller had at its time (`past_roles.py`). For a caller
+that cannot read every document, `stats`, `has_next` and the cursors depend only on its own events.
 
 Note: a page can contain no events and still advance the cursor, because changes that the source
 filters out also take time to process.
@@ -38,7 +38,8 @@ from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_tr
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.times import format_time
 from faunadb.model.values import Time, resolved
-from faunadb.node.requests import FeedRequest, OpenedStream
+from faunadb.node.query.past_roles import PastRoles
+from faunadb.node.requests import Caller, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
@@ -63,7 +64,6 @@ DEADLINE_FRACTION = 0.95  # a page ends after this fraction of the request's tim
 CHANGE_STEPS = 150  # the budget for reading a document twice and encoding one event
 
 _encode = msgspec.json.Encoder().encode
-ViewAt = Callable[[int], QueryView]
 Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 
@@ -74,7 +74,8 @@ class FeedContext(msgspec.Struct, frozen=True):
     reader: Reader
     schema: Schema
     context: Context
-    view_at: ViewAt
+    view: QueryView
+    caller: Caller
     ts: int  # `reader` contains every transaction up to this timestamp
     budget: Budget
     is_late: Callable[[], bool]
@@ -83,9 +84,10 @@ class FeedContext(msgspec.Struct, frozen=True):
 
 class _ResolvedSource(msgspec.Struct, frozen=True):
     parts: SourceParts
-    key_range: KeyRange
     position: EventPosition
     issued_us: int
+    past_roles: PastRoles
+    key_range: KeyRange
     index: IndexDefinition | None
     head: bytes  # key prefix of the matching index entries; empty without an index
 
@@ -116,16 +118,17 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
 
 def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     rt = Runtime(
-        feed.view_at(feed.ts),
+        feed.view.at(feed.ts),
         feed.context,
         within_budget(compiler_of(feed.schema), feed.budget),
         steps_left=feed.budget.steps_max,
     )
     try:
-        source, start, issued_us = decode_event_source(rt, request.token)
+        source, token = decode_event_source(rt, request.token)
     except QueryError:
         dot = "" if request.stream else "."
         raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
+    start, issued_us = token.snapshot, token.issued_us
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
     position = created if request.start is None else EventPosition(*request.start)
     if position.ordinal == 0 and feed.context.role not in SERVER_ROLES:
@@ -148,8 +151,23 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
             f"{collection_name(rt, parts.coll)}. Resume with the original event source, or grant "
             "the privilege."
         )
+    is_live = request.changes is not None
+    past_roles = PastRoles(feed.view, feed.caller, token.privileges, is_live=is_live)
+    if is_opening and not may_list_history(rt, parts.coll):
+        _check_roles_are_known(rt, past_roles, position.ts, noun)
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
-    return _resolve_source(rt, parts, position, issued_us)
+    return _ResolvedSource(parts, position, issued_us, past_roles, *_base_keys(rt, parts))
+
+
+def _check_roles_are_known(rt: Runtime, past_roles: PastRoles, ts: int, noun: str) -> None:
+    """Raise `InvalidRequest` rather than omit events that the caller may have been able to read."""
+    past, is_reliable = past_roles.at(rt, ts)
+    if past and not is_reliable and not set(rt.caller.roles) <= set(past.privileges.roles):
+        raise InvalidRequest(
+            f"Error evaluating provided {noun}, another secret created it, and the roles of this "
+            f"secret at {_format_micros(ts)} are no longer known. Start at a later time, create "
+            "the event source with this secret, or grant the `history_read` privilege."
+        )
 
 
 def _permission_message(rt: Runtime, parts: SourceParts) -> str:
@@ -159,10 +177,8 @@ def _permission_message(rt: Runtime, parts: SourceParts) -> str:
     return permission_denied(collection_name(rt, parts.coll)).message
 
 
-def _resolve_source(
-    rt: Runtime, parts: SourceParts, position: EventPosition, issued_us: int
-) -> _ResolvedSource:
-    """Determine the key range of the source's base set."""
+def _base_keys(rt: Runtime, parts: SourceParts) -> tuple[KeyRange, IndexDefinition | None, bytes]:
+    """Return the `key_range`, `index` and `head` of the source's base set."""
     scope, base = rt.schema.scope, parts.base
     match base:
         case IndexSet():
@@ -170,14 +186,10 @@ def _resolve_source(
             assert index is not None, "decoding the token verified that the index exists"
             terms = [resolved(term, Time.from_micros(rt.view.snapshot_ts)) for term in base.terms]
             head = keys.terms_prefix(scope, index.id, terms)
-            return _ResolvedSource(parts, terms_key_range(head), position, issued_us, index, head)
+            return terms_key_range(head), index, head
         case SingleSet(value=Doc() as doc):
-            return _ResolvedSource(
-                parts, document_key_range(scope, doc.coll, doc.id), position, issued_us, None, b""
-            )
-    return _ResolvedSource(
-        parts, collection_key_range(scope, parts.coll), position, issued_us, None, b""
-    )
+            return document_key_range(scope, doc.coll, doc.id), None, b""
+    return collection_key_range(scope, parts.coll), None, b""
 
 
 # ---------------------------------------------------------------- the page
@@ -290,11 +302,14 @@ class _Page:
         """Add the event for a change, if it produces one. Raises `QueryError` and `OverBudget`."""
         self._spend(CHANGE_STEPS)
         feed, before_spent = self._feed, self._feed.budget.spent
-        views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
+        views = feed.view.at(change.ts - 1), feed.view.at(change.ts)
         before, after = map(self._runtime, views)
-        if change.ts <= self._source.issued_us:
-            before.past_snapshot = after.past_snapshot = ReadTime(change.ts, feed.context)
         try:
+            if change.ts <= self._source.issued_us:
+                before.past_snapshot = after.past_snapshot = ReadTime(change.ts, feed.context)
+            elif change.ts <= feed.context.roles_since_us:
+                before.past, _ = self._source.past_roles.at(before, change.ts - 1)
+                after.past, _ = self._source.past_roles.at(after, change.ts)
             event = compute_event(
                 self._source.parts, change.doc_id, before, after, self._in_base_set
             )

@@ -4,6 +4,9 @@ Each seed draws a role and builds two databases that differ only in versions whi
 read. Random queries and event feeds must then get identical responses from both, including errors,
 summaries, statistics and cursors. See safety rules 31 and 32 in `docs/internals/safety.md`.
 
+Other seeds grant the role only after the cursors and event sources have been created. The databases
+then differ in the versions that were replaced before the grant.
+
 The generator avoids the channels that `docs/explanation/authorization.md` lists as remaining, such
 as unique constraints and functions that return hidden data by design.
 """
@@ -65,14 +68,17 @@ class Scenario:
         choices = (False, True, *PREDICATES)
         self.read = {name: rng.choice(choices) for name in COLLECTIONS}
         self.history = {name: rng.choice((False, self.read[name])) for name in COLLECTIONS}
-        if self.who in ("client", "server"):
-            self.read = self.history = dict.fromkeys(COLLECTIONS, self.who == "server")
+        self._adjust_privileges()
         self.times: list[int] = []
         self._define()
         self._write_secrets()
         for _ in range(2):
             self.write(past=True)
         self.write(everything=True)
+
+    def _adjust_privileges(self) -> None:
+        if self.who in ("client", "server"):
+            self.read = self.history = dict.fromkeys(COLLECTIONS, self.who == "server")
 
     def both(self, text: str, **arguments: Any) -> None:
         for store in self.stores:
@@ -262,6 +268,120 @@ def test_hidden_documents_do_not_affect_responses(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(8, 500))
 def test_hidden_documents_do_not_affect_responses_for_more_seeds(seed: int) -> None:
     compare_responses(seed)
+
+
+# ---------------------------------------------------------------- roles that change
+
+_MEMBERS = 'Role.byName("r")!.update({ membership: { resource: "U", predicate: "%s" } })'
+_PRIVILEGES = 'Role.byName("r")!.update({ privileges: %s })'
+_GUARDED = """all.map(p => { resource: p.resource, actions: Object.fromEntries(
+  Object.entries(p.actions).map(a => [a[0], if (a[1] == false || !["read", "call"].includes(a[0]))
+    a[1] else if (a[1] == true) "(...args) => Query.identity()!.staff"
+    else "d => Query.identity()!.staff && (#{a[1]})(d)"])) })"""
+_MAKE_STAFF = "U(1)!.update({ staff: true })"
+# The queries that withdraw and grant each kind of privilege. `all` are the privileges of the role.
+GRANTS = {
+    "changed role": (_PRIVILEGES % "[]", _PRIVILEGES % "all"),
+    "new role": (
+        'Role.byName("r")!.delete()',
+        'Role.create({ name: "r", membership: { resource: "U" }, privileges: all })',
+    ),
+    "changed membership": (_MEMBERS % "u => false", _MEMBERS % "u => true"),
+    "identity in membership": (_MEMBERS % "u => u.staff", _MAKE_STAFF),
+    "other document in membership": (_MEMBERS % "u => U(2).staff", "U(2)!.update({ staff: true })"),
+    "identity in privilege": (_PRIVILEGES % _GUARDED, _MAKE_STAFF),
+    "changed key": ('Key(9)!.update({ role: "base" })', 'Key(9)!.update({ role: "r" })'),
+    "changed function": (
+        _PRIVILEGES % '[{ resource: "texts", actions: { call: true } }]'
+        + '\nFunction.byName("texts")!.update({ body: "() => []" })',
+        _PRIVILEGES % "all" + '\nFunction.byName("texts")!.update({ body: body })',
+    ),
+}
+TEXTS = "() => A.where(.public).map(.text).toArray()"
+PROBES = ("texts()", "B.all().map(.text).toArray()", "B.byN(1).count()", "B.all().count()")
+
+
+class LaterGrant(Scenario):
+    """A caller that has neither its role nor `history_read` while it creates its cursors."""
+
+    def __init__(self, seed: int, kind: str) -> None:
+        self.kind = kind
+        super().__init__(seed)
+        self.both(
+            """Function.create({ name: "texts", role: "server", body: body })
+            Collection.create({ name: "Tick", history_days: 1 })
+            Role.create({ name: "base", membership: { resource: "U" },
+              privileges: { resource: "Tick", actions: { read: true } } })""",
+            body=TEXTS,
+        )
+        self.privileges = [
+            *self.stores[0].data('Role.byName("r")!.privileges'),
+            {"resource": "texts", "actions": {"call": True}},
+            {"resource": "Tick", "actions": {"read": True}},
+        ]
+        self.stores[1].data("null")
+        self.granted, self.read = self.read, dict.fromkeys(COLLECTIONS, False)
+        self.change(_PRIVILEGES % "all")
+        self.change(GRANTS[kind][0])
+
+    def _adjust_privileges(self) -> None:
+        self.read = {"A": True, "B": self.rng.choice((True, *PREDICATES))}
+        self.history = dict.fromkeys(COLLECTIONS, False)
+
+    def _write_secrets(self) -> None:
+        self.who = "@doc/U/1"
+        if self.kind == "changed key":
+            self.who = self.issue('Key.create({ id: 9, role: "r" }).secret', "admin")
+
+    def change(self, text: str) -> None:
+        self.both(text + "\nnull", all=self.privileges, body=TEXTS)
+
+    def issue(self, text: str, who: str) -> str:
+        (token,) = {store.data(text, who) for store in self.stores}
+        return str(token)
+
+
+def compare_after_grant(seed: int, kind: str) -> None:
+    scenario = LaterGrant(seed, kind)
+    scenario.write(everything=True)
+    probes = [*PROBES, *(scenario.query() for _ in range(8))]
+    pages = [f"[0, 1, 2].toSet().map(i => if (i == 0) 0 else {{ {probe} }})" for probe in probes]
+    cursors = [scenario.issue(f"{page}.paginate(1).after", scenario.who) for page in pages]
+    nested = [f"Tick.all().map(_ => {{ {probe} }}).eventSource()" for probe in PROBES]
+    nested.append(f"Tick.all().map(_ => {pages[1]}.paginate(1).after).eventSource()")
+    sources = [(text, scenario.issue(text, scenario.who)) for text in nested]
+    sources += [(text, scenario.issue(text, "server")) for text in (*nested, "A.all().toStream()")]
+    scenario.write()
+    scenario.both("Tick.create({})")
+    scenario.read = scenario.granted
+    scenario.write(everything=True)
+    scenario.change(GRANTS[kind][1])
+    assert scenario.compare_query("texts()")["status"] == 200, "the role has been granted"
+
+    for cursor in cursors:
+        resume = scenario.rng.choice(("Set.paginate(c)", "more(c)"))
+        page = scenario.compare_query(resume, c=cursor)["data"]
+        if page.get("after"):  # This cursor was issued after the grant, with the earlier snapshot.
+            scenario.compare_query(resume, c=page["after"])
+    for source, token in sources:
+        scenario.compare_feed(source, token, None)
+    first, _ = (
+        store.feed(FeedRequest(sources[4][1], 1), scenario.who) for store in scenario.stores
+    )
+    for event in first.get("events", ()):  # This cursor has the time of its event.
+        scenario.compare_query("Set.paginate(c)", c=event["data"])
+
+
+@pytest.mark.parametrize("kind", GRANTS)
+def test_later_grant_does_not_reveal_earlier_versions(kind: str) -> None:
+    compare_after_grant(list(GRANTS).index(kind), kind)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", GRANTS)
+@pytest.mark.parametrize("seed", range(8, 40))
+def test_later_grant_does_not_reveal_earlier_versions_for_more_seeds(seed: int, kind: str) -> None:
+    compare_after_grant(seed, kind)
 
 
 def test_admin_can_tell_the_databases_apart() -> None:
