@@ -71,6 +71,7 @@ class QueryError(Exception):
     - `null` is the origin of the null value that caused the error, if there is one.
     - `constraint_failures` holds (paths, message) pairs.
     - `abort` is the value that was passed to `abort()`, if `code` is "abort".
+    - `denied` is the (action, collection ID) of a write that the caller's roles do not allow.
     """
 
     http_status: ClassVar[int] = 400
@@ -95,6 +96,7 @@ class QueryError(Exception):
         self.hints = hints
         self.constraint_failures = constraint_failures
         self.abort = abort
+        self.denied: tuple[str, int] | None = None
         self.log: tuple[Any, ...] = ()  # the `LogLine`s written before the failure
         self.stats: Any = None  # the cost until the failure, as an `evaluate.Stats`
 

@@ -120,14 +120,14 @@ class Routes:
         self.queries = QueryStatistics()
         self.exports = ExportResponses(audit)
         timeout_ms_max = round(query_s * 1000)
-        self.imports = ImportEndpoint(database, timeout_ms_max)
+        self.imports = ImportEndpoint(database, self.failures, timeout_ms_max)
 
         query = QueryEndpoint(database, self.queries, self.failures, timeout_ms_max)
         feed = FeedEndpoint(database, self.failures)
         stream = StreamEndpoint(streams, authenticator)
-        schema = SchemaEndpoints(database)
+        schema = SchemaEndpoints(database, self.failures)
         environment = EnvironmentEndpoint(database)
-        export = ExportEndpoints(database, self.exports, timeout_ms_max)
+        export = ExportEndpoints(database, self.exports, self.failures, timeout_ms_max)
         cluster = ClusterEndpoints(database)
         console = Console(is_enabled=self._browsers.has_console)
         # A path that ends with "*" is a prefix. It applies if no other path is an exact match.

@@ -20,14 +20,15 @@ class Actor(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Change(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The net change of one definition or key. Fields that do not apply are empty."""
+    """The net change of one definition or secret. Fields that do not apply are empty."""
 
     action: str  # for example "role.update"
-    name: str  # for a key, its ID
+    name: str  # for a key, token or credential, its ID
     previous_name: str = ""
     fields: tuple[str, ...] = ()  # the top-level fields that an update changed
     role: str = ""  # of a key or function
     key_database: str = ""  # the child database that a key grants access to
+    identity: str = ""  # the document of a token or credential, as "Collection/ID"
 
 
 class AuditRecord(msgspec.Struct, frozen=True):
@@ -37,3 +38,11 @@ class AuditRecord(msgspec.Struct, frozen=True):
     source: str
     database: str
     changes: tuple[Change, ...]
+
+
+class Denial(msgspec.Struct, frozen=True):
+    """An audited action, such as "key.create", that was refused for lack of a privilege."""
+
+    attempted: str
+    database: str
+    actor: Actor

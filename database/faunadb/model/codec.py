@@ -25,6 +25,7 @@ from typing import Annotated, Any
 import msgspec
 
 from faunadb.errors import Malformed
+from faunadb.model.audit import Denial
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 2
@@ -145,6 +146,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `stats` is a JSON object.
     - `static_type` is the type of the query, or "" if it was not type checked.
     - `password_checks` are for throttling. They are neither stored nor sent to the client.
+    - `denial` is for the audit log, and is not sent to the client.
     """
 
     http_status: int
@@ -155,6 +157,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     stats: bytes = b"{}"
     static_type: str = ""
     password_checks: tuple[PasswordCheck, ...] = ()
+    denial: Denial | None = None
 
 
 class RequestId(msgspec.Struct, frozen=True, array_like=True, order=True):

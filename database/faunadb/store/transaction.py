@@ -496,7 +496,7 @@ class QueryView:
 
     @property
     def is_audited(self) -> bool:
-        """Whether the query has written a definition or a key."""
+        """Whether the query has written a definition or a secret."""
         return self._buffer.is_audited
 
     def reads(self) -> ReadSet:

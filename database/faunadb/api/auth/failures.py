@@ -1,4 +1,4 @@
-"""Counting and throttling of failed authentication on one member.
+"""Counting and throttling of failed authentication on one member, and counting of denied changes.
 
 A failed login aborts its transaction, so nothing can be counted in the database. Each member counts
 in memory, for the requests that it has received from clients.
@@ -22,8 +22,9 @@ import msgspec
 
 from faunadb.api.ports import Audit
 from faunadb.errors import OutcomeUnknown
-from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Reply
+from faunadb.model.audit import Denial
+from faunadb.model.codec import PasswordCheck, QueryResponse
+from faunadb.node.requests import Outcome, Reply
 
 TRACKED_MAX = 16_384  # addresses, and separately credentials
 SECRETS_FREE, SECRET_STEP_S, SECRET_DELAY_S_MAX = 20, 0.001, 0.5
@@ -32,11 +33,12 @@ QUEUE_S_MAX = 8.0  # below the time after which the official drivers give up
 SMALL_RESPONSE_BYTES = 4096
 HELD_BYTES_MAX = 16 * 1024 * 1024  # of larger responses that are being delayed
 REPORT_INTERVAL_S = 10.0
-REPORTED_MAX = 50  # entries in one report; further failures are summed up by kind
+REPORTED_MAX = 50  # entries in one report; further failures are summed up by action
 _DISCARDED = (
     "The query ran, but its response was discarded because too many responses to password checks "
     "are being delayed. Check whether it was applied, and return less data from logins."
 )
+_Target = Denial | PasswordCheck | None
 
 
 class _Record(msgspec.Struct):
@@ -75,13 +77,14 @@ class FailedAuthentications:
         self.totals = {"secret": 0, "password": 0}
         self._by_source = _RecentFailures(forget_s=1.0, count_max=600)
         self._by_credential = _RecentFailures(forget_s=60.0, count_max=20)
-        self._unreported = Counter[tuple[str, str, str, int]]()
+        self._unreported = Counter[tuple[str, str, _Target]]()  # by action, source and target
         self._next_report_s = 0.0
         self._held_bytes = 0
 
     def secret_delay_s(self, source: str) -> float:
         """Count an invalid secret from the address `source`, and return its response's delay."""
-        self._count("secret", source)
+        self.totals["secret"] += 1
+        self._count("secret.reject", source)
         excess = self._by_source.add(source, self._now_s()).failures - SECRETS_FREE
         return min(max(0.0, excess) * SECRET_STEP_S, SECRET_DELAY_S_MAX)
 
@@ -93,7 +96,8 @@ class FailedAuthentications:
             excess = self._by_credential.count(key, now_s) + 1 - PASSWORDS_FREE
             wait_s = min(max(0.0, excess) * PASSWORD_STEP_S, PASSWORD_DELAY_S_MAX)
             if not check.matched:
-                self._count("password", source, check.database, check.credential)
+                self.totals["password"] += 1
+                self._count("password.reject", source, check)
                 record = self._by_credential.add(key, now_s)
                 wait_s = min(max(0.0, record.queue_end_s - now_s) + wait_s, QUEUE_S_MAX)
                 record.queue_end_s = now_s + wait_s
@@ -120,6 +124,11 @@ class FailedAuthentications:
         self._held_bytes += held_bytes
         call_later(delay_s, release)
 
+    def count_denial(self, outcome: Outcome, source: str) -> None:
+        """Count the outcome of a request for the next report, if it denies an audited action."""
+        if isinstance(outcome, QueryResponse) and outcome.denial is not None:
+            self._count("request.deny", source, outcome.denial)
+
     def report_if_due(self) -> None:
         """Call `report` unless it has written something within `REPORT_INTERVAL_S`."""
         if self._unreported and self._now_s() >= self._next_report_s:
@@ -129,13 +138,15 @@ class FailedAuthentications:
     def report(self) -> None:
         """Write the failures since the last report to the audit log."""
         unreported, self._unreported = self._unreported, Counter()
-        for (kind, source, database, credential), count in unreported.items():
-            target = {"database": database, "credential": str(credential)} if database else {}
-            self._audit(f"{kind}.reject", {"source": source, **target, "count": count})
+        for (action, source, target), count in unreported.items():
+            if isinstance(target, PasswordCheck):
+                fields = {"database": target.database, "credential": str(target.credential)}
+            else:
+                fields = msgspec.to_builtins(target) or {}
+            self._audit(action, {"source": source, **fields, "count": count})
 
-    def _count(self, kind: str, source: str, database: str = "", credential: int = 0) -> None:
-        self.totals[kind] += 1
-        key = kind, source, database, credential
+    def _count(self, action: str, source: str, target: _Target = None) -> None:
+        key = action, source, target
         if key not in self._unreported and len(self._unreported) >= REPORTED_MAX:
-            key = kind, "other", "", 0
+            key = action, "other", None
         self._unreported[key] += 1

@@ -11,6 +11,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.header import verify_caller
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.ports import Audit, Database
@@ -37,9 +38,13 @@ class ExportEndpoints:
     """Handles the two export endpoints, and refuses Fauna's own."""
 
     def __init__(
-        self, database: Database, responses: "ExportResponses", timeout_ms_max: int
+        self,
+        database: Database,
+        responses: "ExportResponses",
+        failures: FailedAuthentications,
+        timeout_ms_max: int,
     ) -> None:
-        self._database, self._responses = database, responses
+        self._database, self._responses, self._failures = database, responses, failures
         self._timeout_ms = min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
@@ -47,9 +52,12 @@ class ExportEndpoints:
         query = Query(
             b"", caller=caller, timeout_ms=self._timeout_ms, source=request.source, export=export
         )
-        request.cancel = self._database.submit(
-            query, lambda outcome: respond(self._responses.response(export, outcome))
-        )
+
+        def reply(outcome: Outcome) -> None:
+            self._failures.count_denial(outcome, query.source)
+            respond(self._responses.response(export, outcome))
+
+        request.cancel = self._database.submit(query, reply)
 
     def refuse(self, _request: Request, caller: Caller, respond: Respond) -> None:
         """Respond with `disabled_feature` if the secret is valid, and with its error otherwise."""

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.headers import TIMEOUT_MS_DEFAULT
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
@@ -24,7 +25,10 @@ class _Counts(msgspec.Struct):
 class ImportEndpoint:
     """Submits each batch of an import, and counts its records in `totals`, by outcome."""
 
-    def __init__(self, database: Database, timeout_ms_max: int) -> None:
+    def __init__(
+        self, database: Database, failures: FailedAuthentications, timeout_ms_max: int
+    ) -> None:
+        self._failures = failures
         self._database, self._timeout_ms = database, min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
         self.totals = dict.fromkeys(("imported", "skipped", "expired", "rejected"), 0)
 
@@ -36,9 +40,12 @@ class ImportEndpoint:
             source=request.source,
             is_import=True,
         )
-        request.cancel = self._database.submit(
-            query, lambda outcome: respond(self._response(outcome))
-        )
+
+        def reply(outcome: Outcome) -> None:
+            self._failures.count_denial(outcome, query.source)
+            respond(self._response(outcome))
+
+        request.cancel = self._database.submit(query, reply)
 
     def _response(self, outcome: Outcome) -> Response:
         """Return the result as the whole body, or an error in the format of `/query/1`."""

@@ -43,6 +43,7 @@ class QueryEndpoint:
             self._statistics.durations.add(took_s)
             if outcome.http_status != 200:
                 self._statistics.failed_total += 1
+                self._failures.count_denial(outcome, source)
             if took_s >= self._statistics.slow_s:
                 trace = headers.get("traceparent", "")
                 self._statistics.add_slow(SlowQuery(took_s, caller, body, outcome, tags, trace))

@@ -17,6 +17,7 @@ from urllib.parse import parse_qs, unquote
 
 import msgspec
 
+from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.endpoints.ansi import colored
 from faunadb.api.ports import Database
 from faunadb.api.request import Request
@@ -55,8 +56,8 @@ class SchemaRequestError(Exception):
 class SchemaEndpoints:
     """Handles every path under `PREFIX`. `parse_schema_request` checks the path and the method."""
 
-    def __init__(self, database: Database) -> None:
-        self._database = database
+    def __init__(self, database: Database, failures: FailedAuthentications) -> None:
+        self._database, self._failures = database, failures
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
         try:
@@ -70,6 +71,7 @@ class SchemaEndpoints:
         colors = wants_colors(request.query_string)
 
         def reply(outcome: Outcome) -> None:
+            self._failures.count_denial(outcome, query.source)
             respond(schema_response(schema_request, outcome, colors=colors))
 
         request.cancel = self._database.submit(query, reply)

@@ -201,13 +201,19 @@ def require_privilege(rt: Runtime, action: str, coll: int) -> None:
     if action == "create_with_id" and not _collection_grant(rt, "history_write", coll).never:
         return  # `history_write` also allows choosing a document's ID.
     if action != "delete" or coll != SystemCollection.TOKEN or rt.context.identity is None:
-        raise permission_denied()
+        raise _write_denied(action, coll)
 
 
 def authorize(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> None:
     """Raise `permission_denied` unless `is_authorized` allows the action."""
     if not is_authorized(rt, action, coll, args):
-        raise permission_denied()
+        raise _write_denied(action, coll)
+
+
+def _write_denied(action: str, coll: int) -> QueryError:
+    error = permission_denied()
+    error.denied = action, coll
+    return error
 
 
 def is_authorized(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> bool:

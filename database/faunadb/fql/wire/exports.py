@@ -17,8 +17,8 @@ _Natural = Annotated[int, msgspec.Meta(ge=0, le=LONG_MAX)]
 class ExportSnapshot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The point in time of an export, in microseconds.
 
-    `origin` identifies the database and the cluster's incarnation. It changes if the database is
-    recreated or restored, because the same time then has other data.
+    `origin` authenticates the time, the database and the cluster's incarnation. A client therefore
+    cannot choose a time, or continue after the database has been recreated or restored.
     """
 
     ts: _Natural

@@ -1,13 +1,15 @@
-"""The construction of the audit record for a query that has changed the catalog."""
+"""The construction of the audit record for a query that has changed the catalog, or tried to."""
 
 import msgspec
 
-from faunadb.errors import InvalidRequest
+from faunadb.errors import Forbidden, InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_payload
-from faunadb.model.audit import Actor, AuditRecord
+from faunadb.model.audit import Actor, AuditRecord, Denial
+from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import SystemCollection, database_path
 from faunadb.model.values import Ref, replace_surrogates
 from faunadb.node.requests import Caller, Query
+from faunadb.store.catalog.audit import AUDITED
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
 from faunadb.store.writes.effects import Effects
@@ -21,6 +23,8 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     Raises `InvalidRequest` if the record does not fit in the transaction's log entry.
     """
     changes = view.catalog.changes()
+    if query.is_import:  # The entry of the batch stands for its credentials.
+        changes = tuple(each for each in changes if each.action != "credential.create")
     if not changes:
         return effects
     actor, database = actor_of(query.caller, view), database_path(view.ancestors)
@@ -33,6 +37,28 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
             f"{TRANSACTION_BYTES_MAX} bytes. Split it into smaller transactions."
         )
     return msgspec.structs.replace(effects, audit=record)
+
+
+def with_denial(
+    response: QueryResponse, query: Query, view: QueryView, write: tuple[str, int] | None = None
+) -> QueryResponse:
+    """Add a `Denial` to the response if it refuses an action that the audit log would report.
+
+    `write` is `QueryError.denied`.
+    """
+    if write is not None and write[1] in AUDITED:
+        verb = {"delete": "delete", "write": "update"}.get(write[0], "create")
+        attempted = f"{AUDITED[write[1]]}.{verb}"
+    elif response.http_status != Forbidden.http_status:
+        return response
+    elif query.schema is None:
+        attempted = "import" if query.is_import else "export"
+    elif query.schema.writes:
+        attempted = f"schema.{query.schema.action}"
+    else:
+        return response
+    denial = Denial(attempted, database_path(view.ancestors), actor_of(query.caller, view))
+    return msgspec.structs.replace(response, denial=denial)
 
 
 def actor_of(caller: Caller, view: QueryView) -> Actor:

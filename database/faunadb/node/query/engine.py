@@ -37,7 +37,7 @@ from faunadb.fql.schema_api.endpoints import (
 from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
-from faunadb.node.query.audit_record import with_audit_record
+from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
@@ -310,13 +310,14 @@ class QueryEngine:
         if query.export is not None:
             if is_read:
                 raise OverBudget  # a page takes too long for the event loop
-            return export_response(query, view, context, budget), view
+            return with_denial(export_response(query, view, context, budget), query, view), view
         if query.schema is not None:
-            return self._schema(query.schema, view, budget, context), view
+            return with_denial(self._schema(query.schema, view, budget, context), query, view), view
         if query.is_import:
             compiler = compiler_of(view.schema)
             status, data = handle_import(query.body, view, context, compiler, budget.steps_max)
-            return QueryResponse(status, data, "", 0, view.schema.version), view
+            response = QueryResponse(status, data, "", 0, view.schema.version)
+            return with_denial(response, query, view), view
         prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)
         if isinstance(prepared, QueryResponse):
             return prepared, view
@@ -382,7 +383,8 @@ class QueryEngine:
                 stats = Stats(
                     cost.compute_ops, cost.read_ops, 0, storage_bytes_read=cost.bytes_read
                 )
-            return error_response(error, summary_text, prepared.format, schema.version, stats)
+            response = error_response(error, summary_text, prepared.format, schema.version, stats)
+            return with_denial(response, query, view, error.denied)
         summary_text = summarize_log(outcome.log, text, schema, include_stored=sees_functions)
         stats = Stats(
             outcome.stats.compute_ops,

@@ -11,7 +11,7 @@ Note: lowering `history_days` can remove versions while a page is being read. Th
 moves back, so a client confirms a whole collection by requesting one more page after the last.
 """
 
-import hashlib
+import hmac
 from collections.abc import Callable
 from itertools import islice
 from typing import Any
@@ -65,9 +65,14 @@ def export_response(
     if context.role != "admin":
         message = "An export contains roles and password hashes, so it requires an admin secret."
         return _error(Forbidden.http_status, Forbidden.code, message)
-    origin = hashlib.sha256(b"%d/%b" % (view.schema.scope, context.incarnation)).hexdigest()[:32]
-    snapshot = request.snapshot or ExportSnapshot(view.snapshot_ts, origin)
-    if snapshot.origin != origin or snapshot.ts > view.snapshot_ts:
+    ts = view.snapshot_ts if request.snapshot is None else request.snapshot.ts
+    signed = b"export/%d/%d/%b" % (view.schema.scope, ts, context.incarnation)
+    origin = hmac.digest(context.cursor_key, signed, "sha256").hex()[:32]
+    snapshot = request.snapshot or ExportSnapshot(ts, origin)
+    if (
+        not hmac.compare_digest(snapshot.origin.encode(), origin.encode())
+        or snapshot.ts > view.snapshot_ts
+    ):
         message = "The database was recreated or restored after the export began. Export again."
         return _error(QueryError.http_status, "snapshot_gone", message)
     past = view.with_schema_at(snapshot.ts)
@@ -78,15 +83,15 @@ def export_response(
             action = "export.start"
         else:
             data, details = _page(rt, view, request)
-            has_hashes = request.collection == CREDENTIALS.id and details.documents
-            action = "export.credentials" if has_hashes else ""
+            action = "export.credentials" if request.collection == CREDENTIALS.id else "export.page"
     except QueryError as error:
         return _error(error.http_status, error.code, error.message)
-    if action:
+    if request.snapshot is None or details.documents:
+        read = {"name": collection_name(rt, request.collection), "count": details.documents}
         fields: dict[str, object] = {
             "database": database_path(view.ancestors),
             "snapshot_ts": snapshot.ts,
-            **({"count": details.documents} if details.documents else {}),
+            **(read if details.documents else {}),
             "actor": actor_of(query.caller, view),
             "source": query.source,
         }

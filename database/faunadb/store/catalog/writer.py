@@ -125,7 +125,7 @@ class CatalogWriter(Generic[ViewT]):
 
     def changes(self) -> tuple[Change, ...]:
         """Return the changes so far that belong in the audit log."""
-        return tuple(catalog_changes(self._buffer, self._written))
+        return tuple(catalog_changes(self._buffer, self._written, self._view.schema))
 
     def next_definition_id(self, coll: int, taken: Container[int] = ()) -> int:
         """Return the lowest ID outside `taken` that no definition in `coll` has ever used."""

@@ -90,7 +90,7 @@ class Buffer:
         self._last_found: Version | None = None
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
-        self.is_audited = False  # True if a definition or key has been written.
+        self.is_audited = False  # True if a definition or secret has been written.
         self.schema_growth_bytes = 0  # The change that the writes make to `Schema.size_bytes`.
         self.is_staging = False  # True while definitions are being written for a staged schema.
 

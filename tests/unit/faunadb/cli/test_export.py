@@ -204,9 +204,9 @@ def test_credentials_have_their_hashes_and_are_audited(tmp_path: Path) -> None:
 
     assert ["id", "coll", "ts", "document", "hashed_password"] == list(line)
     assert line["hashed_password"].startswith("$argon2id$")
-    assert ["export.start", "export.credentials"] == [action for action, _ in http.audit]
+    assert ["export.start", "export.credentials", "export.page"] == [action for action, _ in http.audit]
     actor = {"type": "key", "id": key["id"], "role": "admin"}
-    assert [actor, actor] == [fields["actor"] for _, fields in http.audit]
+    assert [actor] * 3 == [fields["actor"] for _, fields in http.audit]
     assert "argon2" not in str(http.audit)
 
 
@@ -308,3 +308,19 @@ def test_export_that_was_killed_is_not_imported(tmp_path: Path) -> None:
     export(database("collection A {}", "A.create({})"), tmp_path / "running", copy_unfinished)
 
     assert "was interrupted" in ImportHarness(tmp_path).run(tmp_path / "killed", status=1).output
+
+
+def test_client_cannot_choose_the_time_of_a_page() -> None:
+    http = EngineHttp(database("collection User {}", "User.create({})"))
+    with http.client() as client:
+        start = client.post("/export/1/start").json()
+        page = {"collection": start["collections"][-1]["id"]}
+        statuses = [
+            client.post("/export/1/page", json={**page, "snapshot": snapshot}).status_code
+            for shift_us in (0, -1, 1)
+            for snapshot in [{**start["snapshot"], "ts": start["snapshot"]["ts"] + shift_us}]
+        ]
+
+    assert [200, 400, 400] == statuses
+    assert ["export.start", "export.page"] == [action for action, _ in http.audit]
+    assert ("User", 1) == (http.audit[1][1]["name"], http.audit[1][1]["count"])

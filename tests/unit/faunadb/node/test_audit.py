@@ -4,8 +4,10 @@ import asyncio
 import json
 from typing import Any
 
+import msgspec
 import pytest
 
+from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_secret_claim
 from faunadb.fql.auth.credentials import decode_secret
@@ -84,7 +86,7 @@ def test_only_committed_catalog_changes_are_reported(audited: Audited) -> None:
 
     aborted = query("Key.create({ role: 'admin' }); abort(0)", attempt=2)
     assert [400] == statuses([audited.submit(aborted)])
-    audited.run("Key.create({ role: 'admin' }).delete(); Token.create({ document: A.create({}) })")
+    audited.run("Key.create({ role: 'admin' }).delete(); A.create({})")
 
     assert [] == audited.take()
 
@@ -116,6 +118,60 @@ def test_indirect_changes_are_reported_without_secrets(audited: Audited) -> None
     assert "private" not in str(lines)
 
 
+def test_tokens_and_passwords_are_reported_without_secrets(audited: Audited) -> None:
+    audited.run("Collection.create({ name: 'User' })")
+    audited.take()
+    audited.run("Credential.create({ document: User.create({ id: 7 }) })")
+    audited.run("Credential.byDocument(User(7))!.update({ password: 'tangerine' })")
+    secret = audited.run("Credential.byDocument(User(7))!.login('tangerine').secret")
+    audited.run("User(7)!.delete()")
+
+    lines = audited.take()
+    assert ["credential.create", "credential.update", "token.create"] == [
+        line["action"] for line in lines[:3]
+    ]
+    assert {"credential.delete", "token.delete"} == {line["action"] for line in lines[3:]}
+    assert {"User/7"} == {line["identity"] for line in lines}
+    assert ("password_hash",) == lines[1]["fields"]
+    assert not [word for word in (secret, "tangerine", "argon2") if word in str(lines)]
+
+
+def test_denied_changes_are_counted_with_their_actor(audited: Audited) -> None:
+    audited.run("Collection.create({ name: 'A' }); Role.create({ name: 'r' })")
+    audited.run("Credential.create({ id: 1, document: A.create({ id: 1 }) })")
+    key = audited.run("Key.create({ role: 'server-readonly' })")
+    attempts = [
+        *(query(f"{name}.create({{ name: 'x' }})") for name in ("Role", "Database", "Function")),
+        *[query("Key.create({ role: 'admin' })")] * 2,
+        query("Token.create({ document: A(1) })"),
+        query("Credential(1)!.update({ password: 'x' })"),
+        query("A.definition.delete()"),
+        Query(b"", schema=SchemaRequest("update")),
+        Query(b"", is_import=True),
+        query("A.create({})"),
+    ]
+    lines: list[dict[str, Any]] = []
+    failures = FailedAuthentications(lambda action, more: lines.append({"action": action, **more}))
+
+    for attempt in attempts:
+        outcome = audited.submit(msgspec.structs.replace(attempt, caller=caller(key["secret"])))
+        failures.count_denial(outcome, "10.0.0.9")
+    failures.report()
+
+    assert [
+        "role.create", "database.create", "function.create", "key.create", "token.create",
+        "credential.update", "collection.delete", "schema.update", "import",
+    ] == [line["attempted"] for line in lines]  # fmt: skip
+    assert {
+        "action": "request.deny",
+        "source": "10.0.0.9",
+        "attempted": "key.create",
+        "database": "/",
+        "actor": {"type": "key", "id": key["id"], "role": "server-readonly"},
+        "count": 2,
+    } == lines[3]
+
+
 def test_actor_of_a_function_is_its_caller_even_if_it_deletes_its_token(audited: Audited) -> None:
     audited.run("""Collection.create({ name: 'User' })
         Function.create({ name: 'mint', role: 'admin', body: '() => Key.create({role: "server"})' })
@@ -126,7 +182,8 @@ def test_actor_of_a_function_is_its_caller_even_if_it_deletes_its_token(audited:
 
     audited.run("mint(); Query.token()!.delete(); null", caller=caller(token["secret"]))
 
-    (line,) = audited.take()
+    line, deletion = audited.take()
+    assert ("token.delete", line["actor"]) == (deletion["action"], deletion["actor"])
     assert {"type": "token", "id": token["id"], "identity": "User/7"} == line["actor"]
 
 
