@@ -333,7 +333,11 @@ class Http1:
             self._unfinished_bytes = 0
 
     def on_message_complete(self) -> None:
-        self._end_upload(keep_alive=self._parser.should_keep_alive())
+        # An HTTP/1.0 proxy may have delimited a chunked body differently (RFC 9112, 6.1).
+        is_ambiguous = (
+            "transfer-encoding" in self._headers and self._parser.get_http_version() != "1.1"
+        )
+        self._end_upload(keep_alive=self._parser.should_keep_alive() and not is_ambiguous)
         self._in_headers, self._header_bytes = True, 0
         self._target, self._headers, self._body_bytes = b"", {}, 0
 

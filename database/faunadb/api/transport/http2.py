@@ -27,7 +27,13 @@ import ngh2
 from ngh2 import ErrorCode, Setting
 
 from faunadb.api.request import Request
-from faunadb.api.responses import Headers, Response, StreamingResponse, StreamProducer
+from faunadb.api.responses import (
+    Headers,
+    Response,
+    StreamingResponse,
+    StreamProducer,
+    protocol_error,
+)
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
@@ -46,6 +52,15 @@ _Fields = tuple[tuple[bytes, bytes], ...]
 # Replaces a request once its response has begun. The client decides how long the stream then stays
 # open, and the request's memory is no longer counted.
 _NO_REQUEST = Request("", "", {}, b"")
+# A proxy that forwards an upgrade cannot see the later requests. Java's HTTP client sends all of
+# its requests on the upgraded connection, so the paths that drivers use must remain.
+_PATHS_AFTER_UPGRADE = frozenset({"/stream/1", "/query/1", "/feed/1", "/ping"})
+_MISDIRECTED = protocol_error(
+    421,
+    "invalid_request",
+    "A connection that was upgraded to HTTP/2 serves only queries, feeds and streams. Send this "
+    "request on a new connection.",
+)
 
 
 class InvalidUpgradeSettings(Exception):
@@ -110,7 +125,7 @@ class Http2:
         h2c_settings: str | None = None,
     ) -> None:
         self._state, self._limits, self._transport = state, state.limits, transport
-        self._intake = intake
+        self._intake, self._is_upgraded = intake, h2c_settings is not None
         self._scanner = FrameScanner()
         self._streams: dict[int, _Stream] = {}
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
@@ -234,6 +249,8 @@ class Http2:
         rejection = None
         if upload.declared_bytes > self._limits.request_bytes_max:
             rejection = self._state.too_large
+        elif self._is_upgraded and request.path not in _PATHS_AFTER_UPGRADE:
+            rejection = _MISDIRECTED
         elif len(self._streams) > 1 or self._in_flight or not upload.is_trusted:
             rejection = upload.reserve_headers()  # the connection limit bounds the others
         if rejection is not None or event.end_stream or not upload.is_trusted:

@@ -204,7 +204,9 @@ def test_credentials_have_their_hashes_and_are_audited(tmp_path: Path) -> None:
 
     assert ["id", "coll", "ts", "document", "hashed_password"] == list(line)
     assert line["hashed_password"].startswith("$argon2id$")
-    assert ["export.start", "export.credentials", "export.page"] == [action for action, _ in http.audit]
+    assert ["export.start", "export.credentials", "export.page"] == [
+        action for action, _ in http.audit
+    ]
     actor = {"type": "key", "id": key["id"], "role": "admin"}
     assert [actor] * 3 == [fields["actor"] for _, fields in http.audit]
     assert "argon2" not in str(http.audit)

@@ -378,6 +378,27 @@ def test_http2_upgrade_is_accepted_for_a_stream(server: ServerThread) -> None:
     wait_until(lambda: server.http_server.state.streams.count == 0)
 
 
+def test_upgraded_connection_serves_only_the_paths_of_drivers(server: ServerThread) -> None:
+    """A proxy that has forwarded the upgrade no longer applies its rules for paths."""
+    expected = dict.fromkeys(("/schema/1/files", "/export/1/start", "/import/1", "/console/"), 421)
+    expected |= {"/cluster/1": 421, "/query/1/../../import/1": 421, "/query/1": 200}
+    with h2_client(server, upgrade=True) as client:
+        client.events(1, 1)
+        statuses = {}
+        for path in expected:
+            stream_id = client.h2.get_next_available_stream_id()
+            head = {":method": "POST", ":path": path, ":scheme": "http", ":authority": "x"}
+            client.h2.send_headers(stream_id, [*head.items(), ("authorization", "Bearer secret")])
+            client.h2.send_data(stream_id, b'{"query": "1"}', end_stream=True)
+            client.flush()
+            while path not in statuses:
+                for event in client.h2.receive_data(client.sock.recv(65536)):
+                    if isinstance(event, h2.events.ResponseReceived):
+                        statuses[path] = int(event.headers[0][1])
+
+    assert expected == statuses
+
+
 @pytest.mark.parametrize("settings", [b"A", b"AAAA", b"AAIAAAAJ"])
 def test_upgrade_with_invalid_settings_is_declined(server: ServerThread, settings: bytes) -> None:
     """The stream is served over HTTP/1.1 instead."""

@@ -133,6 +133,18 @@ def test_h2c_upgrade_of_a_query_is_declined(server: ServerThread) -> None:
         assert 2 == until_closed(sock).count(b"HTTP/1.1 200 OK")
 
 
+@pytest.mark.parametrize("upgrade", [b"", b"connection: upgrade\r\nupgrade: h2c\r\n"])
+def test_chunked_http_1_0_request_ends_its_connection(server: ServerThread, upgrade: bytes) -> None:
+    head = b"POST /query/1 HTTP/1.0\r\nauthorization: Bearer secret\r\n" + upgrade
+    head += b"connection: keep-alive\r\ntransfer-encoding: chunked\r\n\r\n"
+    with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
+        sock.sendall(head + b'd\r\n{"query":"1"}\r\n0\r\n\r\n' + http1_query("2"))
+        received = sock.makefile("rb").read()
+
+    assert received.startswith(b"HTTP/1.1 200 ")
+    assert 1 == received.count(b"HTTP/1.1 ")
+
+
 def test_upgrade_request_may_also_close_the_connection(server: ServerThread) -> None:
     with connected(server) as sock:
         sock.sendall(http1_query("1", b"connection: upgrade, close\r\nupgrade: websocket\r\n"))
