@@ -447,6 +447,12 @@ spec:
                         The console has only the privileges of the secret that its user enters.
                       type: boolean
                       default: true
+                    http2:
+                      description: >-
+                        Whether members serve HTTP/2 on the client port, in addition to HTTP/1.1.
+                        The JavaScript driver on Node.js and the streams of the JVM driver need it.
+                      type: boolean
+                      default: true
                     corsOrigins:
                       description: >-
                         The origins of the web pages that may use the client API, such as

@@ -32,4 +32,5 @@ class Limits:
     streams_changes_max: int = 2_000_000  # queued changes of all streams, at 24 bytes each
     stream_status_s: float = 300.0  # an idle stream sends a status event this often
     jwks_allowed: tuple[str, ...] = ()  # hosts and networks besides public addresses
+    allows_http2: bool = True  # if not, the HTTP/2 library receives no input
     linger_s: float = 2.0  # time for which a rejected upload is read and discarded

@@ -128,6 +128,12 @@ JWKS_ALLOW_OPTION = click.option(
 @CORS_ORIGIN_OPTION
 @NO_CONSOLE_OPTION
 @click.option(
+    "--no-http2",
+    is_flag=True,
+    help="Serve only HTTP/1.1 on the client port. The JavaScript driver on Node.js and the streams "
+    "of the JVM driver need HTTP/2.",
+)
+@click.option(
     "--api-listen",
     type=ADDRESS,
     default=":8443",
@@ -314,6 +320,7 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         recovery=recovery,
         cors_origins=frozenset(options["cors_origins"]),
         has_console=not options["no_console"],
+        allows_http2=not options["no_http2"],
     )
 
 

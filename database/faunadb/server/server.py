@@ -98,6 +98,7 @@ class MemberServer:
             idle_s=tuning.idle_timeout_s,
             connection_age_s=tuning.max_connection_age_s,
             jwks_allowed=tuning.jwks_allowed,
+            allows_http2=settings.allows_http2,
             unsent_bytes_max=unsent_bytes_max(Limits.unsent_bytes_max),
         )
         self._http_server = HttpServer(

@@ -80,6 +80,7 @@ class MemberSettings:
     recovery: RecoverSingle | None = None
     cors_origins: frozenset[str] = frozenset()
     has_console: bool = True
+    allows_http2: bool = True
     # Set for `faunadb dev`, which accepts a weak root secret and therefore checks the Host header.
     is_development: bool = False
     allowed_hosts: frozenset[str] = frozenset()

@@ -141,6 +141,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     cors_origins: tuple[str, ...] = ()
     jwks_allow: tuple[str, ...] = ()
     console: bool = True
+    http2: bool = True
 
 
 class ServiceOptions(msgspec.Struct, frozen=True, rename="camel"):

@@ -262,7 +262,7 @@ class Http1:
         assert isinstance(upload, Upload)
         upload.release()
         request = upload.request
-        if request.headers.get("upgrade", "").lower() == "h2c":
+        if self._limits.allows_http2 and request.headers.get("upgrade", "").lower() == "h2c":
             self._next_h2c_settings = request.headers.get("http2-settings")
         self._parser = httptools.HttpRequestParser(self)
         kept = [

@@ -1,7 +1,7 @@
 """The HTTP server of the client port: HTTP/1.1 and HTTP/2, in cleartext or over TLS.
 
 The first bytes of a connection select the protocol. The HTTP/2 preface selects `Http2`, and
-anything else selects `Http1`.
+anything else selects `Http1`. If HTTP/2 is turned off, `Http1` refuses the preface.
 
 Note: `connection_lost` is the only place where a connection is cleaned up. Responses to its
 requests may still arrive afterwards and must be discarded.
@@ -69,6 +69,8 @@ class HttpServer:
 
         With `tls`, only TLS connections are accepted. Raises OSError.
         """
+        if tls is not None and not self.state.limits.allows_http2:
+            tls.set_alpn_protocols(["http/1.1"])
         connections_max = self.state.limits.connections_max
         listener = Listener(self._accept, tls, connections_max, on_refused=self._count_refused)
         bound = await listener.start(host, port)
@@ -171,7 +173,7 @@ class _Connection(asyncio.Protocol):
 
     def _select_protocol(self, first_bytes: bytes) -> None:
         assert self._transport is not None
-        if first_bytes.startswith(PREFACE):
+        if first_bytes.startswith(PREFACE) and self._state.limits.allows_http2:
             self._switch(Http2(self._state, self._transport, self._intake))
             return
         http1 = Http1(self._state, self._transport, self._intake, self._switch)

@@ -173,6 +173,7 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("slow_query_ms", 250),
         ("election_timeout_ms", 2000),
         ("no_console", True),
+        ("no_http2", True),
         ("idle_timeout_s", 600),
         ("max_connection_age_s", 300),
         ("shutdown_delay_s", 60),

@@ -407,6 +407,18 @@ def test_upgrade_with_invalid_settings_is_declined(server: ServerThread, setting
         assert sock.recv(65536).startswith(b"HTTP/1.1 200 ")
 
 
+def test_http2_library_is_unused_if_http2_is_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("ngh2.Connection")
+    statuses = []
+    with running_server(Limits(allows_http2=False)) as server:
+        for data in (upgrade_request(b"AAMAAABk"), b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"):
+            with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
+                sock.sendall(data)
+                statuses.append(sock.recv(65536)[:12])
+
+    assert [b"HTTP/1.1 200", b"HTTP/1.1 400"] == statuses
+
+
 def test_upgrade_offer_does_not_apply_to_the_next_request(server: ServerThread) -> None:
     request = upgrade_request(b"AAMAAABk").replace(b"/stream/1", b"/query/1")
     with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:

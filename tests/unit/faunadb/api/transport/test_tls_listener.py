@@ -59,6 +59,18 @@ def test_http_version_is_negotiated_in_the_handshake(
     assert (200, http_version) == (response.status_code, response.http_version)
 
 
+def test_handshake_offers_only_http_1_1_if_http2_is_off(folder: Path) -> None:
+    with (
+        running_server(
+            Limits(allows_http2=False), Credentials(folder, folder).api_server
+        ) as server,
+        httpx.Client(verify=trusting_context(folder), http2=True) as http,
+    ):
+        driver = Driver(endpoint=server.url, secret="secret", http_client=HTTPXClient(http))
+        assert ["1"] == driver.query(fql("1")).data
+        assert "HTTP/1.1" == http.get(f"{server.url}/ping").http_version
+
+
 def test_official_driver_and_python_client_connect_over_https(
     server: ServerThread, folder: Path
 ) -> None:
