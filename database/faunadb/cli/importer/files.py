@@ -113,13 +113,25 @@ def _local_files(root: Path) -> Iterator[SourceFile]:
     if root.is_file():
         yield _local_file(root, root.name)
         return
+    real_root = root.resolve()
     for folder, folders, names in os.walk(root, onerror=_raise, followlinks=True):
+        _check_inside(Path(folder), real_root)
         is_in_data = Path(folder).name == "collections"  # A legacy name can begin with a dot.
         folders[:] = [name for name in folders if is_in_data or not _is_skipped(name)]
         for name in names:
             path = Path(folder, name)
             if (not _is_skipped(name) or name.startswith(path.parent.name)) and path.is_file():
+                _check_inside(path, real_root)
                 yield _local_file(path, path.relative_to(root).as_posix())
+
+
+def _check_inside(path: Path, real_root: Path) -> None:
+    """Refuse a link with which the author of an export could have any local file imported."""
+    if not (target := path.resolve()).is_relative_to(real_root):
+        raise ImportFailed(
+            f"{path} is a symbolic link to {target}, which is outside the source folder. Remove "
+            "the link, or replace it with a copy."
+        )
 
 
 def _is_skipped(name: str) -> bool:

@@ -9,6 +9,7 @@ import pytest
 
 from faunadb.cli.importer import files
 from faunadb.cli.importer.dry_run import check_batch
+from faunadb.cli.importer.errors import ImportFailed
 from faunadb.fql.importing.messages import BatchImport, CollectionShape
 from support.importing import BCRYPT_HASH, PASSWORD, ref, tagged, write_export
 
@@ -151,3 +152,19 @@ def test_long_field_name_is_not_copied_for_each_nested_value(coll, item, is_arra
 
     assert 1 == result.imported
     assert peak_bytes < 50 * len(line)
+
+
+@pytest.mark.parametrize("target", ["../private", "../private/a.json", "../source-2/a.json"])
+def test_symbolic_link_must_stay_inside_the_source(tmp_path, target):
+    for name in ("source", "source-2", "private"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "a.json").write_text("{}")
+    (tmp_path / "alias").symlink_to("source")
+    (tmp_path / "source" / "b.json").symlink_to("a.json")
+    listed = files.list_files(str(tmp_path / "alias"), None, None)
+    assert ["a.json", "b.json"] == [file.name for file in listed]
+
+    (tmp_path / "source" / "c.json").symlink_to(target)
+
+    with pytest.raises(ImportFailed, match="outside the source folder"):
+        files.list_files(str(tmp_path / "source"), None, None)
