@@ -14,7 +14,7 @@ import { forgetDrafts } from "../ui/hooks";
 import { Icon } from "../ui/Icon";
 import { link, useRoute } from "./route";
 import { SignIn } from "./SignIn";
-import { storedSecret } from "./storage";
+import { storedHistory, storedSecret } from "./storage";
 import { toggleTheme } from "./theme";
 
 const PAGES = [
@@ -30,6 +30,7 @@ export function App() {
   const [secret, setSecret] = useState(storedSecret.get);
   function changeSecret(next: string | null) {
     forgetDrafts();
+    storedHistory.set(null);
     storedSecret.set(next);
     setSecret(next);
   }

@@ -25,5 +25,6 @@ function stored(area: Area, name: string) {
 
 /** The secret belongs to one tab, and is removed when the tab closes. */
 export const storedSecret = stored("sessionStorage", "secret");
-export const storedHistory = stored("localStorage", "history");
+/** The query history belongs to that secret, and is removed with it. */
+export const storedHistory = stored("sessionStorage", "history");
 export const storedTheme = stored("localStorage", "theme");

@@ -166,6 +166,7 @@ def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) 
     tab.click("Sign out")
     expect(tab.page.get_by_label("Secret")).to_be_visible()
     assert 0 == tab.page.evaluate("sessionStorage.length")
+    assert "6 * 7" not in tab.page.evaluate("JSON.stringify(localStorage)")
 
 
 def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Database) -> None:

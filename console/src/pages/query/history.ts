@@ -1,4 +1,4 @@
-// The queries that were run in this browser, newest first.
+// The queries that were run in this tab since signing in, newest first.
 
 import type { Client } from "../../api/client";
 import { storedHistory } from "../../app/storage";
