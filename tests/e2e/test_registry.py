@@ -53,3 +53,4 @@ def test_make_images_pushes_both_images_and_make_sbom_lists_their_packages(tmp_p
         listed = {canonicalize_name(package["name"]) for package in sbom["packages"]}
         locked = (REPOSITORY / "requirements" / f"{name}.txt").read_text()
         assert {"libc6", *re.findall(r"^(\S+)==", locked, re.MULTILINE)} <= listed
+        assert (name == "faunadb") == ({"nghttp2", "preact"} <= listed)

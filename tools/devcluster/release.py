@@ -5,6 +5,7 @@ of the same names in the Makefile. This module needs only the standard library.
 """
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -13,6 +14,8 @@ import sys
 import tempfile
 import tomllib
 from pathlib import Path
+from typing import Any
+from urllib.parse import quote
 
 from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.commands import run
@@ -30,6 +33,8 @@ KUBERNETES_VERSION_MIN = "1.30.0"  # the manifest includes the admission policie
 VERSION: str = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["version"]
 REGISTRY = re.compile(r"[A-Za-z0-9.-]+(:[0-9]+)?(/[a-z0-9._-]+)*")
 TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
+# The wheels of ngh2 link libnghttp2 statically, and record its version nowhere.
+NGHTTP2_BY_NGH2 = {"0.3.0": "1.70.0"}
 NAMESPACE_MANIFEST = f"""\
 apiVersion: v1
 kind: Namespace
@@ -67,7 +72,8 @@ def push_images(registry: str, tag: str, platforms: str) -> list[str]:
 def write_sboms(registry: str, tag: str, folder: Path) -> list[Path]:
     """Write an SPDX document for each pushed image and return the paths.
 
-    A document lists the Debian and Python packages of the image for this machine's platform.
+    A document lists the Debian and Python packages of the image for this machine's platform, and
+    the libraries that are bundled in them.
     """
     syft = shutil.which("syft") or ensure(SYFT)
     environment = {**os.environ, "SYFT_CHECK_FOR_APP_UPDATE": "false"}
@@ -80,7 +86,56 @@ def write_sboms(registry: str, tag: str, folder: Path) -> list[Path]:
                 environment=environment,
                 seconds_max=BUILD_SECONDS_MAX,
             )
+    document = json.loads(paths["faunadb"].read_text())
+    add_bundled_libraries(document)
+    paths["faunadb"].write_text(json.dumps(document))
     return list(paths.values())
+
+
+def add_bundled_libraries(document: dict[str, Any]) -> None:
+    """Add libnghttp2 and the console's libraries, which Syft cannot see, to the server's SBOM."""
+    (ngh2,) = (package for package in document["packages"] if package["name"] == "ngh2")
+    version = NGHTTP2_BY_NGH2[ngh2["versionInfo"]]
+    cpe = f"cpe:2.3:a:nghttp2:nghttp2:{version}:*:*:*:*:*:*:*"
+    library = _spdx_package("generic", "nghttp2", version, "MIT")
+    library["externalRefs"].append(_spdx_reference("SECURITY", "cpe23Type", cpe))
+    bundled = [(ngh2["SPDXID"], library)]
+    image = next(
+        each["relatedSpdxElement"]
+        for each in document["relationships"]
+        if each["relationshipType"] == "DESCRIBES"
+    )
+    locked = json.loads((REPOSITORY / "console" / "package-lock.json").read_text())["packages"]
+    for path, entry in locked.items():
+        name = path.rpartition("node_modules/")[2]
+        if name and not entry.get("dev") and "esbuild" not in name:  # the bundler is not shipped
+            bundled.append((image, _spdx_package("npm", name, entry["version"], entry["license"])))
+    for container, package in bundled:
+        document["packages"].append(package)
+        document["relationships"].append(
+            {
+                "spdxElementId": container,
+                "relationshipType": "CONTAINS",
+                "relatedSpdxElement": package["SPDXID"],
+            }
+        )
+
+
+def _spdx_package(kind: str, name: str, version: str, license_id: str) -> dict[str, Any]:
+    purl = f"pkg:{kind}/{quote(name)}@{version}"
+    return {
+        "SPDXID": "SPDXRef-" + re.sub(r"[^A-Za-z0-9.]+", "-", f"{kind}-{name}-{version}"),
+        "name": name,
+        "versionInfo": version,
+        "downloadLocation": "NOASSERTION",
+        "filesAnalyzed": False,
+        "licenseDeclared": license_id,
+        "externalRefs": [_spdx_reference("PACKAGE-MANAGER", "purl", purl)],
+    }
+
+
+def _spdx_reference(category: str, kind: str, locator: str) -> dict[str, str]:
+    return {"referenceCategory": category, "referenceType": kind, "referenceLocator": locator}
 
 
 def manifest(registry: str, tag: str) -> str:

@@ -1,6 +1,8 @@
 """Tests of the release artifacts, and of the default member image that they configure."""
 
+import json
 import subprocess
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +10,7 @@ import pytest
 import yaml
 
 from devcluster import release
+from devcluster.paths import REPOSITORY
 from fauna_operator.model import Desired
 from support.chart import CHART, helm, of_kind, render
 
@@ -88,3 +91,22 @@ def test_invalid_registry_is_rejected(registry: str, capsys: pytest.CaptureFixtu
     with pytest.raises(SystemExit):
         release.main(["images", f"--registry={registry}"])
     assert "REGISTRY must be like" in capsys.readouterr().err
+
+
+def test_sbom_lists_the_libraries_of_the_console_and_libnghttp2() -> None:
+    """After an upgrade of ngh2, add the version of its libnghttp2 to `NGHTTP2_BY_NGH2`."""
+    document: dict[str, Any] = {
+        "packages": [{"name": "ngh2", "versionInfo": version("ngh2"), "SPDXID": "SPDXRef-ngh2"}],
+        "relationships": [{"relationshipType": "DESCRIBES", "relatedSpdxElement": "SPDXRef-image"}],
+    }
+    direct = json.loads((REPOSITORY / "console" / "package.json").read_text())["dependencies"]
+    del direct["esbuild"]
+
+    release.add_bundled_libraries(document)
+
+    listed = {package["name"]: package["versionInfo"] for package in document["packages"]}
+    assert direct.items() <= listed.items()
+    assert {"nghttp2", "style-mod"} <= listed.keys()
+    assert not [name for name in listed if "esbuild" in name or "typescript" in name]
+    assert "pkg:npm/%40codemirror/view@" in str(document)
+    assert len(listed) == len({package["SPDXID"] for package in document["packages"]})

@@ -1,0 +1,85 @@
+# Looks for known vulnerabilities in the locked dependencies and in both images. It also runs on a
+# schedule, because advisories are published for code that has not changed.
+name: Dependency scan
+
+on:
+  pull_request:
+    paths:
+      - .github/workflows/scan.yml
+      - Dockerfile
+      - console/package-lock.json
+      - requirements/**
+  schedule:
+    - cron: "43 4 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+env:
+  PYTHON: python # the interpreter from setup-python, instead of the Makefile's default
+
+jobs:
+  python:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        requirements: [faunadb, fauna-operator, build, dev]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11" # the version in the product images
+      - run: python -m pip install 'pip-audit==2.*'
+      - run: pip-audit --disable-pip --require-hashes -r requirements/${{ matrix.requirements }}.txt
+
+  npm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: npm audit --package-lock-only
+        working-directory: console
+
+  images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    services:
+      registry:
+        image: registry:2
+        ports: ["5000:5000"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11" # the version in the product images
+      - uses: anchore/sbom-action/download-syft@v0
+      # The SBOMs are scanned instead of the images, because only they list the bundled libraries.
+      - run: make images sbom REGISTRY=localhost:5000 TAG=scan
+      - name: Scan the database's image
+        uses: anchore/scan-action@v6
+        with:
+          sbom: dist/faunadb-scan.spdx.json
+          severity-cutoff: high
+          only-fixed: true
+          output-format: table
+      - name: Scan the operator's image
+        if: ${{ !cancelled() }}
+        uses: anchore/scan-action@v6
+        with:
+          sbom: dist/fauna-operator-scan.spdx.json
+          severity-cutoff: high
+          only-fixed: true
+          output-format: table
