@@ -105,6 +105,7 @@ nav:
       - runbooks/FaunaClusterDegraded.md
       - runbooks/FaunaClusterTimeOffset.md
       - runbooks/FaunaClusterUnavailable.md
+      - runbooks/FaunaMemberBackgroundPaused.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberCertificateExpiring.md
       - runbooks/FaunaMemberClockSkew.md

@@ -429,6 +429,13 @@ spec:
                       type: integer
                       minimum: 500
                       maximum: 10000
+                    pauseBackgroundWork:
+                      description: >-
+                        Stops index builds and the removal of expired history in all databases.
+                        Set it only while background work makes leaders fail. Until it is unset,
+                        new indexes on large collections cannot be queried, and deleted data keeps
+                        its disk space. If omitted, it is false.
+                      type: boolean
                     idleTimeout:
                       description: >-
                         The time after which an idle client connection is closed: `1s` to `24h`.

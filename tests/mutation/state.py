@@ -139,11 +139,27 @@ MUTATIONS = (
     ),
     Mutation(
         name="index build does not claim its disk space",
-        file="node/leader/leader.py",
-        old="            self._admission.claim(self.last, _cost(step))\n",
+        file="node/leader/proposals.py",
+        old="            self._admission.claim(self._open.index, self._cost)\n",
         new="",
         test="tests/unit/faunadb/node/test_background_work.py"
         "::test_index_build_claims_disk_space_for_each_step",
+    ),
+    Mutation(
+        name="index build overwrites the entries of concurrent writes",
+        file="node/leader/leader.py",
+        old="outcome = self._tip.without_overwritten(outcome)",
+        new="pass",
+        test="tests/unit/faunadb/node/test_background_work.py"
+        "::test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries",
+    ),
+    Mutation(
+        name="index build that kills its worker is repeated for ever",
+        file="node/leader/index_builder.py",
+        old="build.failed_attempts += 1",
+        new="pass",
+        test="tests/unit/faunadb/node/test_background_work.py"
+        "::test_step_beyond_the_bounds_fails_the_build_with_a_reason",
     ),
     Mutation(
         name="scrub does not compare the state hash",

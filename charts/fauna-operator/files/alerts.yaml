@@ -150,6 +150,13 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot use {{ $value }} indexes until they are rebuilt'
           runbook_url: RUNBOOKS/FaunaMemberCollationMismatch.md
+      - alert: FaunaMemberBackgroundPaused
+        expr: 'faunadb_background_work_paused == 1 and faunadb_is_leader == 1'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'The leader {{ $labels.namespace }}/{{ $labels.pod }} builds no indexes and removes no history'
+          runbook_url: RUNBOOKS/FaunaMemberBackgroundPaused.md
       - alert: FaunaMemberClockSkew
         expr: 'faunadb_clock_skewed_members > 0'
         for: 5m

@@ -210,6 +210,11 @@ JWKS_ALLOW_OPTION = click.option(
     help="Shortest time without a leader before an election. Slow hardware extends it.",
 )
 @click.option(
+    "--pause-background-work",
+    is_flag=True,
+    help="While this member leads, build no indexes and remove no expired history.",
+)
+@click.option(
     "--slow-query-ms",
     type=click.IntRange(0, 600_000),
     default=Tuning.slow_query_ms,

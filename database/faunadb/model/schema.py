@@ -74,6 +74,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     collation: int  # The version of the string collation in its keys.
     unique: bool = False  # True if the index enforces a unique constraint on `terms`.
     since_us: int = 0  # When its build finished. Its entries are incomplete before that.
+    failure: str = ""  # Why its build failed.
 
     @cached_property
     def paths(self) -> tuple[Path, ...]:

@@ -19,6 +19,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.exports import ExportRequest
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.tenants.tenant import ROOT_TENANT, Tenant, TenantPath
+from faunadb.store.catalog.index_builds import BuildStep
 from faunadb.store.writes.effects import Effects
 
 ATTEMPTS_DEFAULT = 5
@@ -103,6 +104,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
     export: ExportRequest | None = None  # set for an export request, whose `body` is empty
     is_import: bool = False  # `body` is that of a request to `/import/1`
+    build: BuildStep | None = None  # set only by the leader, for a step of an index build
 
 
 class Access(Enum):

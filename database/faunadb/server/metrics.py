@@ -96,6 +96,7 @@ class _Collector:
             yield from _latency_metrics(self._running)
             yield from _storage_metrics(self._running)
             yield from _tenant_metrics(self._running)
+            yield from _background_metrics(self._running)
 
 
 class _RootSecretCollector:
@@ -220,6 +221,25 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
     for path, size_bytes in running.node.act(running.node.member.reads.storage_by_database) or ():
         storage.add_metric([path], float(size_bytes))
     yield storage
+
+
+def _background_metrics(running: RunningMember) -> Iterator[Metric]:
+    leadership = running.node.member.leadership
+    yield _gauge(
+        "background_work_paused",
+        "1 if this member was started with --pause-background-work.",
+        leadership.is_background_paused,
+    )
+    yield _counter(
+        "index_build_steps",
+        "Committed steps of index builds. Only the leader counts.",
+        leadership.build_counts.steps,
+    )
+    yield _counter(
+        "index_build_failures",
+        "Index builds that were marked as failed. Only the leader counts.",
+        leadership.build_counts.failures,
+    )
 
 
 def _cache_metrics(running: RunningMember) -> Iterator[Metric]:

@@ -123,6 +123,7 @@ class RunningMember:
             random=random,
             saved_time=self._time_keeper.load(),
         )
+        member.leadership.is_background_paused = settings.tuning.pause_background_work
         self._audit_writer = AuditWriter(logger.audit)
         member.on_audited = self._audit_writer.committed
         self.collation = CollationCheck(logger)

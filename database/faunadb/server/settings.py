@@ -56,6 +56,7 @@ class Tuning:
     change_cache_keys: int = 100_000
     snapshot_log_mib: int | None = None  # None derives it from the size of the volume
     jwks_allowed: tuple[str, ...] = ()
+    pause_background_work: bool = False
 
 
 @dataclass(frozen=True)

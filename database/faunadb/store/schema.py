@@ -3,7 +3,7 @@
 A definition is a document in a system collection. The store adds internal fields to collection
 definitions, which `visible` hides from queries:
 
-    $backing   [{id, shape, status, collation, rules, since}]: the physical indexes, one per shape
+    $backing   [{id, shape, status, collation, since, reason}]: the physical indexes, one per shape
     $floor     the time in microseconds before which history is gone, despite `history_days`
     $steps     [{before, steps}]: the migrations for versions older than `before`
     $staged    the fields of the staged definition, with its own $backing and $steps
@@ -285,6 +285,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         collation=backing["collation"],
         unique=shape.unique,
         since_us=since.micros if isinstance(since, Time) else 0,
+        failure=backing.get("reason", ""),
     )
 
 

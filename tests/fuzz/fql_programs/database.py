@@ -23,7 +23,7 @@ from faunadb.node.requests import FeedRequest, Query
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.node.cluster import reraise
-from support.store import LEADER_TERM, StoreHarness
+from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 STEPS_MAX = 200_000
 PAGES_MAX = 3
@@ -122,7 +122,7 @@ class Database:
         ts = self._store.commit(effects)
         while effects.schema_changed:
             with self._store.kv.read() as reader:
-                build_step = self._view(reader, self._tick()).catalog.advance_index_build()
+                build_step = next_build_step(self._view(reader, self._tick()))
             if build_step is None:
                 break
             self._store.commit(build_step.effects(self._store.overlay.last, LEADER_TERM))

@@ -26,6 +26,7 @@ from faunadb.errors import (
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Query
 from faunadb.node.tenants.tenant import Tenant
+from faunadb.node.workers.jobs import JobTooSlow
 from faunadb.node.workers.pool import WorkerPool, worker_cpus
 from faunadb.node.workers.protocol import (
     PART_ITEMS_MAX,
@@ -234,7 +235,7 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
             await pool.read(LONG)  # a worker has the state open
             late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=3.0)
             other = await pool.read(LONG)
-            assert isinstance(await late, DeadlineExceeded)
+            assert isinstance(await late, JobTooSlow)
             assert 199_990_000 == other
             await until(lambda: pool.exits)
             assert 1 == pool.exits
@@ -268,7 +269,7 @@ def test_deadline_does_not_kill_starting_worker(root: Path) -> None:
     async def run() -> None:
         async with running(Pool(root, ["sh", "-c", script, "sh", *worker_command(root)])) as pool:
             for _ in range(5):
-                assert isinstance(await pool.read(LONG, seconds=0.2), DeadlineExceeded)
+                assert type(await pool.read(LONG, seconds=0.2)) is DeadlineExceeded
             gate.touch()
             assert 1 == await pool.read("1")
             assert isinstance(await pool.read(LONG, seconds=0.002), DeadlineExceeded)

@@ -9,7 +9,7 @@ from faunadb.fql.runtime.state import Context
 from faunadb.fql.schema_api.endpoints import SchemaRequest, SchemaResponse, handle_schema_request
 from faunadb.fql.wire.tagged import Format
 from support.fql.specification import STEPS_MAX, decoded, evaluate
-from support.store import LEADER_TERM, StoreHarness
+from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 
 class RealStore:
@@ -54,7 +54,7 @@ class RealStore:
         steps.
         """
         for count in itertools.count():
-            view = self.view().catalog.advance_index_build()
+            view = next_build_step(self.view())
             if view is None:
                 return count
             self.commit(view)

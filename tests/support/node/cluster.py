@@ -126,11 +126,16 @@ class FakeLog:
 
 
 class ManualWorkers(Workers):
-    """A worker pool whose jobs wait until the test evaluates them against the current state."""
+    """A worker pool whose jobs wait until the test evaluates them against the current state.
+
+    The steps of index builds run by themselves, unless `holds_builds` is set.
+    """
 
     def __init__(self, kv: KeyValue, engine: QueryEngine, clock: Clock) -> None:
         self._kv, self._engine, self._clock = kv, engine, clock
         self.jobs: deque[tuple[Job, JobDone]] = deque()
+        self.build_jobs: deque[tuple[Job, JobDone]] = deque()
+        self.holds_builds = False
         self._ids = IdSource(1000)
 
     def submit(
@@ -144,7 +149,8 @@ class ManualWorkers(Workers):
         is_pinned: bool = False,
     ) -> None:
         job = Job(query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned)
-        self.jobs.append((job, done))
+        jobs = self.jobs if query.build is None or self.holds_builds else self.build_jobs
+        jobs.append((job, done))
 
     def cancel(self, query: Query) -> None:
         for job, done in [each for each in self.jobs if each[0].query is query]:
@@ -153,7 +159,13 @@ class ManualWorkers(Workers):
 
     def evaluate(self) -> Callable[[], None]:
         """Evaluate the oldest job and return a function that delivers its result to the member."""
-        job, done = self.jobs.popleft()
+        return self._evaluate(*self.jobs.popleft())
+
+    def run_builds(self) -> None:
+        for _ in range(len(self.build_jobs)):
+            self._evaluate(*self.build_jobs.popleft())()
+
+    def _evaluate(self, job: Job, done: JobDone) -> Callable[[], None]:
         with self._kv.read() as reader:
             outcome = evaluate_job(
                 job,
@@ -298,7 +310,8 @@ class Host:
 
     @property
     def is_busy(self) -> bool:
-        return bool(self.inbox) or self.log.can_sync or self.member.has_backlog
+        has_input = bool(self.inbox or self.workers.build_jobs)
+        return has_input or self.log.can_sync or self.member.has_backlog
 
     def deliver(self) -> None:
         """Pass all messages in the inbox to the member."""
@@ -363,6 +376,7 @@ class Cluster:
         for _ in range(PUMP_ITERATIONS_MAX):
             for host in self.hosts:
                 host.deliver()
+                host.workers.run_builds()
                 host.sync()
                 host.member.flush_batch()
             if not any(host.is_busy for host in self.hosts):

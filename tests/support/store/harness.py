@@ -16,6 +16,7 @@ from faunadb.model.schema import (
 from faunadb.model.values import Fields, Time, Value
 from faunadb.state_machine import DATA, Outcome, StateHash, StateMachine
 from faunadb.store.catalog.definitions import free_index_id
+from faunadb.store.catalog.index_builds import BuildScanner
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
@@ -183,3 +184,11 @@ def compute_state_hash(reader: Reader) -> bytes:
 def next_index_id(view: QueryView) -> int:
     """Return the ID that the next index defined through `view` would get."""
     return free_index_id(view._buffer, ())
+
+
+def next_build_step(root: QueryView) -> QueryView | None:
+    """Run a step of the first pending index build, and return the view that holds its writes."""
+    scanner, reader = BuildScanner(), root._buffer.reader
+    for _, step in scanner.next(reader, lambda: False):
+        return root.catalog.advance_index_build(step, lambda: False)[0]
+    return None

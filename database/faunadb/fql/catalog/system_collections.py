@@ -96,11 +96,11 @@ DEFINITION_TYPES = {
             terms: Array<{ field: String, mva: Boolean | Null }> | Null,
             values: Array<{ field: String, order: "asc" | "desc" | Null,
                             mva: Boolean | Null }> | Null,
-            queryable: Boolean | Null, status: String | Null } } | Null,
+            queryable: Boolean | Null, status: String | Null, reason: String | Null } } | Null,
         constraints: Array<
             { check: { name: String, body: String } }
             | { unique: Array<String> | Array<{ field: String, mva: Boolean | Null }>,
-                status: String | Null }> | Null,
+                status: String | Null, reason: String | Null }> | Null,
         data: { *: Any } | Null }""",
     SystemCollection.FUNCTION: """{ name: String, alias: String | Null, role: String | Null,
         body: Query | String, signature: String | Null, data: { *: Any } | Null }""",
@@ -257,11 +257,10 @@ def validate_definition(
 
 
 def without_status(stored: Fields) -> Fields:
-    """Remove the `status` of indexes and constraints, which is reported but never stored."""
-    for index in stored.get("indexes", {}).values():
-        index.pop("status", None)
-    for item in stored.get("constraints", ()):
+    """Remove the `status` and `reason` of indexes and constraints, which are only reported."""
+    for item in (*stored.get("indexes", {}).values(), *stored.get("constraints", ())):
         item.pop("status", None)
+        item.pop("reason", None)
     return stored
 
 

@@ -182,8 +182,8 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
 def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
     """Reject indexes on computed fields that would block the event loop.
 
-    Index builds compile and evaluate these fields there, and cannot move to a worker. Neither a
-    regular expression match nor a compilation can be interrupted.
+    Writes compile and evaluate these fields there. Neither a regular expression match nor a
+    compilation can be interrupted.
     """
     bodies = {name: field["body"] for name, field in data.get("computed_fields", {}).items()}
     if not bodies:

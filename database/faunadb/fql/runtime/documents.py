@@ -39,6 +39,7 @@ from faunadb.model.schema import (
     USER_COLLECTION_MIN,
     CollectionDefinition,
     FunctionDefinition,
+    IndexDefinition,
     IndexStatus,
     SystemCollection,
 )
@@ -402,19 +403,27 @@ def _add_collection_status(definition: CollectionDefinition | None, fields: dict
         built = None if definition is None else definition.index(name)
         status = "complete" if built is None else built.status.value
         queryable = index.get("queryable", status == "complete")
-        indexes[name] = {**index, "queryable": queryable, "status": status}
+        indexes[name] = {**index, "queryable": queryable, "status": status, **_reason(built)}
         if "values" in index:
             values = [{"field": "", "order": "asc", **value} for value in index["values"]]
             indexes[name]["values"] = values
     fields["indexes"] = indexes
     built_indexes = () if definition is None else definition.indexes
-    uniques = iter([_CONSTRAINT_STATUS[index.status] for index in built_indexes if index.unique])
+    uniques = (
+        {"status": _CONSTRAINT_STATUS[index.status], **_reason(index)}
+        for index in built_indexes
+        if index.unique
+    )
     constraints = fields.get("constraints", [])
     fields["constraints"] = [
-        {"unique": _unique_terms(item["unique"]), "status": next(uniques, "active")}
+        {"unique": _unique_terms(item["unique"]), **next(uniques, {"status": "active"})}
         for item in constraints
         if "unique" in item
     ] + [item for item in constraints if "unique" not in item]
+
+
+def _reason(index: IndexDefinition | None) -> dict[str, str]:
+    return {"reason": index.failure} if index is not None and index.failure else {}
 
 
 def _unique_terms(terms: list[Any]) -> list[Any]:

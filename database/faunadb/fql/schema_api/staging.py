@@ -149,6 +149,8 @@ def staging_status(rt: Runtime) -> tuple[str, str]:
             statuses.add(index.status)
             mark = "!" if index.status is IndexStatus.FAILED else "~"
             lines.append(f"  {mark} {_index_label(index)}: {index.status}")
+            if index.failure:
+                lines.append(f"    {index.failure}")
     text = "".join(f"{line}\n" for line in lines)
     if IndexStatus.FAILED in statuses:
         return "failed", text

@@ -174,7 +174,7 @@ class Leader:
         self.proposals = Proposals(core, run_queue, admission)
         self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
-        self.background_index = Index(0)  # the entry of the latest background step
+        self.removal_index = Index(0)  # the entry of the latest removal step
         self._is_staging = False
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self.has_lease = False
@@ -259,18 +259,21 @@ class Leader:
         for write, error in decided.refused:
             write.done(error)
 
-    def run_background_step(self) -> None:
-        """Propose one step of an index build or of history removal, if one is due."""
-        if not self.has_lease or self._is_staging:
+    @property
+    def may_build(self) -> bool:
+        """Whether a step of an index build could be proposed now."""
+        if not self.has_lease or self._is_staging or not self._tip.is_open:
+            return False
+        self.proposals.close_entry()  # so that its disk space is claimed
+        return self._admission.check(WriteCost(), only_deletes=False) is SpaceVerdict.FITS
+
+    def run_removal_step(self) -> None:
+        """Propose one step that removes expired history or idempotency records, if one is due."""
+        if not self.has_lease or self._is_staging or not self._cluster_clock.may_remove_data():
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
         ts = self._counter.peek(self._cluster_clock.now_us())
-        may_remove = self._cluster_clock.may_remove_data()
-        self.proposals.close_entry()  # so that its disk space is claimed
-        may_grow = self._fits(WriteCost())
-        step = self._tip.background_step(ts, may_grow=may_grow, may_remove=may_remove)
-        if isinstance(step, Evaluated) and step.writes and not self._fits(_cost(step)):
-            step = self._tip.background_step(ts, may_grow=False, may_remove=may_remove)
+        step = self._tip.removal_step(ts)
         if step is None:
             return
         if isinstance(step, RemoveVersions):
@@ -278,13 +281,9 @@ class Leader:
         else:
             self._counter.issue(ts)
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-            transaction = Transaction(ts, self._ceiling_us, self._tip.seal(step, ts))
+            transaction = Transaction(ts, self._ceiling_us, ())
             self._tip.add(self.proposals.append(transaction), transaction)
-            self._admission.claim(self.last, _cost(step))
-        self.background_index = self.last
-
-    def _fits(self, cost: WriteCost) -> bool:
-        return self._admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
+        self.removal_index = self.last
 
     @property
     def issued_us(self) -> int:
@@ -457,6 +456,8 @@ class Leader:
         elif self.reservations.blocks(write, outcome, ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
+            if query.build is not None:
+                outcome = self._tip.without_overwritten(outcome)
             self._finish_write(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:
             self._evaluate(write, now_us, attempts_left - 1, conflict)

@@ -5,11 +5,13 @@ evaluate writes. The safety rules cited here are listed in `docs/internals/safet
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from faunadb.errors import InvalidRequest
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission
+from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.tip import LeaderTip
@@ -33,7 +35,8 @@ TAIL_BYTES_MAX = 1024 * 1024  # A new leader loads this much into its tip in abo
 class Leadership:
     """This member's role as leader. Every method is safe to call on a follower.
 
-    `leader` is None unless the member leads and is ready to evaluate writes.
+    `leader` is None unless the member leads and is ready to evaluate writes. While
+    `is_background_paused` is set, it builds no indexes and removes no expired data.
     """
 
     def __init__(
@@ -50,6 +53,9 @@ class Leadership:
         self.own_id = core.member
         self.leader: Leader | None = None
         self.reservation_counts = ReservationCounts()
+        self.build_counts = BuildCounts()
+        self.is_background_paused = False
+        self._builder: IndexBuilder | None = None
         self._core, self._state, self._engine, self._workers = core, state, engine, workers
         self._clock, self._cluster_clock, self._admission = clock, cluster_clock, admission
         self._ids: IdSource | None = None
@@ -152,6 +158,8 @@ class Leadership:
             admission=self._admission,
             reservation_counts=self.reservation_counts,
         )
+        wake = partial(state.run_queue.defer, self._continue_builds)
+        self._builder = IndexBuilder(self._clock, self.build_counts, tip.pending_builds, wake)
         self.check_lease()
         if not self.leader.has_lease:  # The lease makes document IDs unique (safety rule 27).
             self.leader.propose(LeaseWorker(self.own_id, state.process))
@@ -160,7 +168,7 @@ class Leadership:
     def resign(self) -> None:
         """Discard the `Leader` and its tip, and fail the requests that wait for it."""
         if self.leader is not None:
-            resigned, self.leader = self.leader, None
+            resigned, self.leader, self._builder = self.leader, None, None
             resigned.resign()
 
     def check_lease(self) -> None:
@@ -177,15 +185,16 @@ class Leadership:
         self.check_lease()
         leader.proposals.committed([(entry.index, entry.term) for entry in entries])
         leader.read_index.applied(entries[-1].index)
-        if entries[0].index <= leader.background_index <= entries[-1].index:
-            self._state.run_queue.defer(self._run_background_step)
+        if entries[0].index <= leader.removal_index <= entries[-1].index:
+            self._state.run_queue.defer(self._remove_expired)
 
     def tick(self) -> None:
         """Fail the writes that are past their deadline, and continue background work."""
         if self.leader is not None:
             self.leader.proposals.expire(self._clock.monotonic_s())
             self.leader.advance_reservations(expire=True)
-            self._run_background_step()
+            self._remove_expired()
+            self._continue_builds(starts_new=True)
 
     def begin_read_round(self) -> ReadRequested | None:
         """Return the request for a ReadIndex round, or None if no response waits for one."""
@@ -215,12 +224,23 @@ class Leadership:
 
     # ------------------------------------------------------------ helpers
 
-    def _run_background_step(self) -> None:
-        """Propose the next step of an index build or of history removal."""
-        if self.leader is not None and not self._core.transferring_to:
-            self._state.start_flush()  # an index build compares the stored size with the quota
-            self.leader.end_view()
-            self.leader.run_background_step()
+    def _background_leader(self) -> Leader | None:
+        """Return the leader, with a fresh view, if it may do background work."""
+        if self.leader is None or self._core.transferring_to or self.is_background_paused:
+            return None
+        self.leader.end_view()
+        return self.leader
+
+    def _remove_expired(self) -> None:
+        self._state.start_flush()  # so that the step sees what the previous one has removed
+        if (leader := self._background_leader()) is not None:
+            leader.run_removal_step()
+
+    def _continue_builds(self, *, starts_new: bool = False) -> None:
+        if (leader := self._background_leader()) and self._builder and leader.may_build:
+            if starts_new:
+                self._builder.start_builds()
+            leader.write(self._builder.due_steps())
 
     def _generate_id(self, now_us: int) -> int:
         if self._ids is None:

@@ -17,7 +17,6 @@ from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.requests import Evaluated, Query
@@ -25,6 +24,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 from faunadb.raft.entries import Entry, Index, Term
+from faunadb.store.catalog.index_builds import BuildScanner, PendingBuild
 from faunadb.store.catalog.usage import exceeded_quota
 from faunadb.store.history.mvcc_gc import RemovalPlanner
 from faunadb.store.keyspace.ports import KeyValue, Reader
@@ -46,8 +46,8 @@ from faunadb.store.writes.effects import (
     seal_in_parts,
 )
 
-# Time limits for one scan for expired history and one step of an index build. They block the event
-# loop, and each page may need a disk read.
+# The time limit of one scan for expired history or for index builds. A scan blocks the event loop,
+# and each page may need a disk read.
 BACKGROUND_STEP_S_MAX = 0.005
 SWEEP_STEP_PAUSE_S = 0.05  # after a step that found little history to remove
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
@@ -79,6 +79,7 @@ class LeaderTip:
             lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
         )
         self._next_sweep_s = 0.0
+        self._builds = BuildScanner()
         self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
         # The writes that count against a storage quota and are not in the store yet.
@@ -87,30 +88,23 @@ class LeaderTip:
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
         """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
-        if is_large(query):
+        if is_large(query) or query.build is not None:
             raise OverBudget
         reader = self._metered(self._view().tip)
         response, effects = self._engine.execute_with_effects(
-            query, self._root(reader, reader, ts), reader.budget, self._overlay.last, self._term
+            query, self._root(reader, ts), reader.budget, self._overlay.last, self._term
         )
         self._overlay.add_dead_ranges(effects)
         return Evaluated(response, effects)
 
-    def background_step(
-        self, ts: int, *, may_grow: bool, may_remove: bool
-    ) -> Evaluated | RemoveVersions | None:
-        """Return the next step of an index build or of history removal, or None if none is due.
+    def pending_builds(self) -> list[PendingBuild]:
+        """Return the next slice of the queue of index builds."""
+        return self._builds.next(self._view().tip, self._is_late(BACKGROUND_STEP_S_MAX))
 
-        Index builds need disk space and are skipped unless `may_grow` is set. History removal
-        depends on the time and is skipped unless `may_remove` is set.
-        """
+    def removal_step(self, ts: int) -> Evaluated | RemoveVersions | None:
+        """Return the next step that removes expired data, or None if none is due."""
         try:
-            built = self._build_index(ts) if may_grow else None
-            if built is not None or not may_remove:
-                return built
-            if (eviction := self._evict_requests(ts)) is not None:
-                return eviction
-            return self._remove_history(ts)
+            return self._evict_requests(ts) or self._remove_history(ts)
         except OverBudget:
             return None  # A large schema is being loaded. The next step continues that.
 
@@ -133,19 +127,6 @@ class LeaderTip:
             return None
         self._eviction_index = self._overlay.last_index + 1
         return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
-
-    def _build_index(self, ts: int) -> Evaluated | None:
-        """Run one step of an index build. The step limits its own reads."""
-        tip = self._view().tip
-        try:
-            root = self._root(tip, self._metered(tip), ts)
-            view = root.catalog.advance_index_build(self._is_late(BACKGROUND_STEP_S_MAX))
-            if view is not None:
-                return Evaluated(EMPTY_RESPONSE, view.effects(self._overlay.last, self._term))
-        except INTERNAL_ERRORS as error:
-            # Index builds evaluate computed fields. A bug there must not crash every new leader.
-            self._engine.on_internal_error(error)
-        return None
 
     def evaluate_in_worker(
         self,
@@ -180,6 +161,14 @@ class LeaderTip:
             and window.covers(base)
             and not window.conflicts(effects.reads, base)
         )
+
+    def without_overwritten(self, step: Evaluated) -> Evaluated:
+        """Drop the entries of a valid build step that writes have replaced (safety rule 13)."""
+        effects = step.effects
+        own = dict(effects.writes)
+        for prefix in own.keys() & self._overlay.window.written_after(effects.base_index):
+            del own[prefix]
+        return Evaluated(step.response, msgspec.structs.replace(effects, writes=tuple(own.items())))
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
         """Return whether data that the query read has expired by `ts` (safety rule 12)."""
@@ -258,9 +247,9 @@ class LeaderTip:
         self.end_view()
         self._engine.forget_uncommitted()
 
-    def _root(self, reader: Reader, schema_reader: Reader, ts: int) -> QueryView:
-        """Return a view of the tip, in the root database. Both readers must read the tip."""
-        schema_of = partial(self._schemas.latest, schema_reader, ts=ts)
+    def _root(self, reader: Reader, ts: int) -> QueryView:
+        """Return a view of the root database. `reader` must read the tip."""
+        schema_of = partial(self._schemas.latest, reader, ts=ts)
         known_dead = self._overlay.dead_ranges
         return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
 

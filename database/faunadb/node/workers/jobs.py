@@ -10,11 +10,13 @@ from functools import partial
 
 import msgspec
 
-from faunadb.errors import FaunaError, InvalidRequest
+from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryError, TooManyPending
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
+from faunadb.model.schema import IndexStatus
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.feeds import DEADLINE_FRACTION
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Evaluated, Query
 from faunadb.node.workers.protocol import Job, JobResult
@@ -23,9 +25,22 @@ from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
+from faunadb.store.transaction import QueryView
+from faunadb.store.writes.effects import Effects, ReadSet
 
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
+BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
+# The response of such a step is the status of its index.
+BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
 JobDone = Callable[[JobResult | FaunaError], None]
+
+
+class WorkerDied(TooManyPending):
+    """The worker process exited while it ran the job."""
+
+
+class JobTooSlow(DeadlineExceeded):
+    """The job reached its deadline, and spent most of its time running rather than waiting."""
 
 
 class Workers(ABC):
@@ -110,7 +125,8 @@ def evaluate_job(
     `Corrupt`, which must stop the member.
     """
     # A page of an event feed ends shortly before the query's timeout.
-    end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION
+    slice_s = BUILD_STEP_S if job.query.build else job.query.timeout_ms / 1000 * DEADLINE_FRACTION
+    end_s = clock.monotonic_s() + slice_s
     budget = Budget(STEPS_IN_WORKER, deep=True)
     params = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
     try:
@@ -135,12 +151,31 @@ def _evaluate_write(
     ts = job.ts if job.is_pinned else record.write_snapshot_ts(job.ts)
     schema_of = partial(schemas.at, reader, ts=ts)
     root = engine.view(reader, schema_of, ts, params.generate_id, record.last_ts)
+    if job.query.build is not None:
+        return _evaluate_build_step(job, root, record.applied, engine, params)
     response, effects = engine.execute_with_effects(
         job.query, root, params.budget, record.applied, job.term
     )
     if job.is_pinned:  # It has not seen its whole base, so it must fail validation.
         effects = msgspec.structs.replace(effects, leader_term=0, dead_ranges=())
     return JobResult(response, effects)
+
+
+def _evaluate_build_step(
+    job: Job, root: QueryView, base: tuple[int, int], engine: QueryEngine, params: EvaluationParams
+) -> JobResult:
+    assert job.query.build is not None
+    try:
+        view, status = root.catalog.advance_index_build(job.query.build, params.is_late)
+        effects = view.effects(base, job.term)
+    except QueryError as error:  # The step's own record does not fit in the transaction.
+        raise InvalidRequest(str(error)) from None
+    except INTERNAL_ERRORS as error:
+        engine.on_internal_error(error)
+        return JobResult(INTERNAL_ERROR_RESPONSE, Effects(base, job.term, job.ts, ReadSet()))
+    if status is IndexStatus.FAILED:  # The cause may be the quota.
+        effects = msgspec.structs.replace(effects, quotas=())
+    return JobResult(QueryResponse(200, status.encode(), "", 0, 0), effects)
 
 
 def _evaluate_read(

@@ -43,7 +43,7 @@ import msgspec
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
-from faunadb.node.workers.jobs import JobDone, Workers
+from faunadb.node.workers.jobs import JobDone, JobTooSlow, WorkerDied, Workers
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     LENGTH,
@@ -168,7 +168,9 @@ class WorkerPool(Workers):
 
     def _expire(self, task: _Task) -> None:
         self._scheduler.discard(task)
-        self._deliver(task, DeadlineExceeded(_DEADLINE_MESSAGE))
+        running_ms = (self._clock.monotonic_s() - task.since_s) * 1000 if task.timeout else 0
+        error = JobTooSlow if running_ms > task.query.timeout_ms / 2 else DeadlineExceeded
+        self._deliver(task, error(_DEADLINE_MESSAGE))
 
     async def _preempt_periodically(self) -> None:
         while True:
@@ -293,7 +295,7 @@ class WorkerPool(Workers):
                 worker.writer.write(encode_frame(job))
                 (length,) = LENGTH.unpack(await worker.reader.readexactly(LENGTH.size))
                 if length > JOB_BYTES_MAX:
-                    return TooManyPending(_WORKER_DIED_MESSAGE)
+                    return WorkerDied(_WORKER_DIED_MESSAGE)
                 done = await _decode_in_steps(await worker.reader.readexactly(length))
                 if done.damage:
                     return self._report_damage(job, done.damage)
@@ -303,7 +305,7 @@ class WorkerPool(Workers):
         except TimeoutError:
             return DeadlineExceeded(_DEADLINE_MESSAGE)
         except (asyncio.IncompleteReadError, OSError, Malformed):
-            return TooManyPending(_WORKER_DIED_MESSAGE)
+            return WorkerDied(_WORKER_DIED_MESSAGE)
 
     def _report_damage(self, job: Job, detail: str) -> FaunaError:
         """Stop the member, unless it no longer uses the state that `job` has read."""

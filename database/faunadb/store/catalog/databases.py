@@ -55,12 +55,17 @@ def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
     return known if len(known) == len(found) else None
 
 
+def path_numbers(reader: Reader, number: int) -> tuple[int, ...]:
+    """Return the numbers from the top down to `number`, or it alone if none are recorded."""
+    record = None if number == ROOT else mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    if record is None:
+        return (number,)
+    return tuple(map(keys.entry_doc_id, _definition_prefixes(record, number)))
+
+
 def parent_of(reader: Reader, number: int) -> int:
     """Return the number of a database's parent, or `ROOT` if its ancestors are not recorded."""
-    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
-    if record is None:
-        return ROOT
-    return keys.parse_document_prefix(_definition_prefixes(record, number)[-1])[0]
+    return (ROOT, *path_numbers(reader, number))[-2]
 
 
 def deleted_at(reader: Reader, number: int) -> int | None:

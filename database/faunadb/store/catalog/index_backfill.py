@@ -1,14 +1,15 @@
 """Incremental index builds for large collections, in steps that are ordinary transactions.
 
-The leader runs `backfill_step` at the tip until no build is pending (`index_builds.py`). A step
-reads the next documents in ID order and writes their entries. Steps are small, because the
-leader does nothing else during one. Each step stores the position of the next one in the replicated
-state, so a new leader can resume the build (safety rule 13 in `docs/internals/safety.md`).
-Concurrent writes maintain the index as if it were complete, and the last step marks it as complete.
-A step may therefore repeat an entry. That only adds a version, and is cheaper than a lookup.
+A worker runs `backfill_step` until the build has ended (`index_builds.py`). A step reads the next
+documents in ID order and writes their entries. Each step stores the position of the next one in the
+replicated state, so a new leader can resume the build (safety rule 13 in
+`docs/internals/safety.md`). Concurrent writes maintain the index as if it were complete, and the
+last step marks it as complete. A step may therefore repeat an entry. That only adds a version, and
+is cheaper than a lookup.
 
-Note: a step reads a key range. If it is computed away from the tip, it must be validated like any
-other query.
+Note: the documents are not in a step's read set, so writes cannot make a build start again. A write
+that changes or removes an entry writes the key of that entry. The leader must therefore drop every
+key from a step that has been written since the step's base. The remaining entries are still right.
 """
 
 from collections.abc import Callable
@@ -25,7 +26,12 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
 from faunadb.store.catalog.definitions import bump_schema_version, stored_collection
-from faunadb.store.catalog.index_builds import build_position, end_build, save_build_position
+from faunadb.store.catalog.index_builds import (
+    BuildStep,
+    build_position,
+    end_build,
+    save_build_position,
+)
 from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries, entries_for
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
@@ -33,30 +39,26 @@ from faunadb.store.rows import DocumentRows
 from faunadb.store.schema import BACKING, STAGED
 from faunadb.store.writes.buffer import Buffer
 
-STEP_ENTRIES_MAX = 500  # A single document may exceed it.
+REASON_CHARACTERS_MAX = 1000
+STEP_ENTRIES_MAX = 900  # Few enough to be proposed at once. A single document may exceed it.
 STEP_VISITED_MAX = 2000  # Includes deleted and expired documents.
 STEP_BYTES_MAX = 256 * 1024  # Limits reads and writes separately. A single document may exceed it.
 
 
 def backfill_step(
-    buffer: Buffer, schema: Schema, compute: Compute, number: int, is_late: Callable[[], bool]
-) -> None:
-    """Run one build step for the index with the ID `number` in the buffer's database.
+    buffer: Buffer, schema: Schema, compute: Compute, step: BuildStep, is_late: Callable[[], bool]
+) -> IndexStatus:
+    """Run a step in the buffer's database, and return the status of the index after it.
 
-    The step ends early once `is_late` returns True, but always passes at least one document.
+    The step ends early once `is_late` returns True, but always passes at least one document. The
+    build of an index that has been dropped counts as complete.
     """
-    if (found := _building(schema, number)) is None:
-        end_build(buffer, schema.scope, number)
-    else:
-        _index_batch(buffer, compute, *found, is_late)
-
-
-def fail_build(buffer: Buffer, schema: Schema, number: int) -> None:
-    """End the build of the index with the ID `number`, and mark the index as failed."""
-    if (found := _building(schema, number)) is None:
-        end_build(buffer, schema.scope, number)
-    else:
-        _finish(buffer, found[0].id, number, IndexStatus.FAILED)
+    if (found := _building(schema, step.index)) is None:
+        end_build(buffer, schema.scope, step.index)
+        return IndexStatus.COMPLETE
+    if step.failure:
+        return _finish(buffer, found[0].id, step.index, step.failure)
+    return _index_batch(buffer, compute, *found, is_late)
 
 
 def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
@@ -75,7 +77,7 @@ def _index_batch(
     coll: CollectionDefinition,
     index: IndexDefinition,
     is_late: Callable[[], bool],
-) -> None:
+) -> IndexStatus:
     first = keys.document_prefix(buffer.scope, coll.id, build_position(buffer, index.id))
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
     counter = _BytesRead()
@@ -89,20 +91,18 @@ def _index_batch(
             or buffer.bytes_written >= STEP_BYTES_MAX
             or is_late()
         ):
-            buffer.record_range_read(first, keys.document_prefix(buffer.scope, coll.id, doc_id))
             save_build_position(buffer, index.id, doc_id)
-            return
+            return IndexStatus.BUILDING
         if row[1][0] != mvcc.LIVE and not mvcc.is_live(row[1], buffer.ts):
             continue
         try:
             buffer.write(entries_of(doc_id, row).items())
-        except (QueryError, RecursionError):  # The document cannot be indexed.
+        except (QueryError, RecursionError) as error:
             # The buffer may be too full to take the status update.
             buffer.discard_writes(tuple(buffer.own))
-            _finish(buffer, coll.id, index.id, IndexStatus.FAILED)
-            return
-    buffer.record_range_read(first, end)
-    _finish(buffer, coll.id, index.id, IndexStatus.COMPLETE)
+            reason = f"The document with id {doc_id} cannot be indexed. {error}"
+            return _finish(buffer, coll.id, index.id, reason)
+    return _finish(buffer, coll.id, index.id)
 
 
 class _BytesRead(msgspec.Struct):
@@ -123,20 +123,25 @@ def _entry_source(
     )
 
 
-def _finish(buffer: Buffer, coll: int, index: int, status: IndexStatus) -> None:
-    data = _with_status(stored_collection(buffer, coll), index, status)
+def _finish(buffer: Buffer, coll: int, index: int, failure: str = "") -> IndexStatus:
+    """End a build, which is complete unless there is a `failure`."""
+    status = IndexStatus.FAILED if failure else IndexStatus.COMPLETE
+    result: Fields = {"status": status.value, "since": TRANSACTION_TIME}
+    if failure:
+        result["reason"] = failure[:REASON_CHARACTERS_MAX]
+    data = _with_result(stored_collection(buffer, coll), index, result)
     if staged := staged_definition(data):
-        data[STAGED] = _with_status(staged, index, status)
+        data[STAGED] = _with_result(staged, index, result)
     definition = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, coll)
     buffer.write([(definition, Entry(mvcc.encode_version(data, None), None))])
     end_build(buffer, buffer.scope, index)
     bump_schema_version(buffer)
+    return status
 
 
-def _with_status(data: Fields, index: int, status: IndexStatus) -> Fields:
-    """Set the status of an index in one definition. Active and staged ones may share the index."""
+def _with_result(data: Fields, index: int, result: Fields) -> Fields:
+    """Update an index in one definition. Active and staged ones may share the index."""
     items: list[Value] = [
-        {**item, "status": status.value, "since": TRANSACTION_TIME} if item["id"] == index else item
-        for item in backing_indexes(data)
+        {**item, **result} if item["id"] == index else item for item in backing_indexes(data)
     ]
     return {**data, BACKING: items}

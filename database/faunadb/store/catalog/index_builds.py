@@ -5,23 +5,62 @@
 The builds of all databases are stored in the root database, so the leader finds them with one scan.
 """
 
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgspec
+
 from faunadb.model.schema import INDEX_MIN, ROOT
+from faunadb.store.catalog.databases import path_numbers
 from faunadb.store.horizon import INTERNAL
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.buffer import Buffer
 
+SCAN_RECORDS_MAX = 200  # Includes the records of ended builds that have not been removed yet.
 _INDEX_BITS = 32
 
 
-def next_build(buffer: Buffer) -> tuple[int, int] | None:
-    """Return the (database, index) of the first pending build, or None."""
-    start = keys.document_prefix(ROOT, INTERNAL, INDEX_MIN)
-    end = keys.successor(keys.collection_prefix(ROOT, INTERNAL))
-    for found in buffer.live(start, end):
-        database, index = divmod(keys.entry_doc_id(found.prefix), 1 << _INDEX_BITS)
-        return database, index
-    return None
+class BuildStep(msgspec.Struct, frozen=True, array_like=True):
+    """A request for the next step of a build. With a `failure`, the step only records that."""
+
+    database: int
+    index: int
+    failure: str = ""
+
+
+class PendingBuild(NamedTuple):
+    """The first build of a database. `path` holds the database numbers from the top down."""
+
+    path: tuple[int, ...]
+    step: BuildStep
+
+
+class BuildScanner:
+    """A scan of the queue in slices, which starts again when it has reached the end."""
+
+    def __init__(self) -> None:
+        self._position = _build_prefix(ROOT, INDEX_MIN)
+
+    def next(self, reader: Reader, is_late: Callable[[], bool]) -> list[PendingBuild]:
+        """Return the builds in the next slice, which ends early once `is_late` returns True."""
+        end, found = keys.successor(keys.collection_prefix(ROOT, INTERNAL)), []
+        for _ in range(SCAN_RECORDS_MAX):
+            if (pair := reader.first(self._position, end)) is None:
+                self._position = _build_prefix(ROOT, INDEX_MIN)
+                break
+            record = mvcc.as_version(pair)
+            database, index = divmod(keys.entry_doc_id(record.prefix), 1 << _INDEX_BITS)
+            if not record.deleted:
+                found.append(
+                    PendingBuild(path_numbers(reader, database), BuildStep(database, index))
+                )
+                index = (1 << _INDEX_BITS) - 1
+            self._position = keys.after(_build_prefix(database, index))
+            if is_late():
+                break
+        return found
 
 
 def build_position(buffer: Buffer, index: int) -> int:

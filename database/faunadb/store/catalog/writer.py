@@ -15,12 +15,12 @@ from typing import Generic, Protocol, Self, TypeVar
 
 from faunadb.errors import QueryError
 from faunadb.model.audit import Change
-from faunadb.model.limits import STORAGE_BYTES, limits_on_path
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
     CollectionDefinition,
     Document,
+    IndexStatus,
     Schema,
     SystemCollection,
 )
@@ -28,10 +28,9 @@ from faunadb.model.values import Fields, Time
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
 from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
-from faunadb.store.catalog.index_backfill import backfill_step, fail_build
-from faunadb.store.catalog.index_builds import end_build, next_build
+from faunadb.store.catalog.index_backfill import backfill_step
+from faunadb.store.catalog.index_builds import BuildStep, end_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
-from faunadb.store.catalog.usage import used_bytes
 from faunadb.store.indexes.entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import (
@@ -207,28 +206,19 @@ class CatalogWriter(Generic[ViewT]):
 
     # ------------------------------------------------------------ index builds
 
-    def advance_index_build(self, is_late: Callable[[], bool] = lambda: False) -> ViewT | None:
-        """Run one step of the first pending index build of any database. Only the leader does this.
+    def advance_index_build(
+        self, step: BuildStep, is_late: Callable[[], bool]
+    ) -> tuple[ViewT, IndexStatus]:
+        """Run a step of an index build in any database. See `backfill_step`.
 
-        Return the view that holds the writes of the step, or None if no build is pending. The step
-        ends early once `is_late` returns True.
+        Return the view that holds the writes of the step, and the status of the index after it.
         """
-        build = next_build(self._buffer)
-        if build is None:
-            return None
-        database, index = build
-        view = self._view.database(database)
+        view = self._view.database(step.database)
         if view is None:
-            end_build(self._buffer, database, index)
-            return self._view
-        view.catalog.backfill(index, is_late)
-        return view
+            end_build(self._buffer, step.database, step.index)
+            return self._view, IndexStatus.COMPLETE
+        return view, view.catalog.backfill(step, is_late)
 
-    def backfill(self, index: int, is_late: Callable[[], bool]) -> None:
-        """Run one build step for the index with the ID `index`. Over a storage quota, it fails."""
-        buffer, view = self._buffer, self._view
-        quotas = limits_on_path(view.ancestors, STORAGE_BYTES)
-        if any(used_bytes(buffer.reader, database) > quota for database, quota in quotas):
-            fail_build(buffer, view.schema, index)
-        else:
-            backfill_step(buffer, view.schema, self._compute, index, is_late)
+    def backfill(self, step: BuildStep, is_late: Callable[[], bool]) -> IndexStatus:
+        """Run a step of an index build in this database."""
+        return backfill_step(self._buffer, self._view.schema, self._compute, step, is_late)

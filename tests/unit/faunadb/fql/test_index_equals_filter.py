@@ -21,6 +21,7 @@ from faunadb.errors import QueryError
 from faunadb.store.catalog import definitions as catalog_writes
 from faunadb.store.catalog import index_backfill
 from support.fql.real_store import RealStore
+from support.store import next_build_step
 
 
 @dataclass(frozen=True)
@@ -321,7 +322,7 @@ def test_index_equals_filter(rng: Random, build: str) -> None:
         with patch.object(catalog_writes, "SYNC_BUILD_DOCUMENTS_MAX", -1):
             scenario.define()
         with patch.object(index_backfill, "STEP_VISITED_MAX", 3):
-            while (view := store.view().catalog.advance_index_build()) is not None:
+            while (view := next_build_step(store.view())) is not None:
                 store.commit(view)
                 store.data(scenario.writes())
         if build == "staged":

@@ -1,9 +1,17 @@
-"""Tests of the pace of index builds and history removal, in virtual time."""
+"""Tests of the pace, isolation and failure of background work, in virtual time."""
+
+from collections.abc import Callable
+from itertools import product
+from unittest.mock import Mock
 
 import pytest
 
+from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
+from faunadb.node.leader.index_builder import ATTEMPTS_MAX, BUILDS_MAX
 from faunadb.node.member import TICK_S, TIMEOUT_CHECK_EVERY_TICKS
-from faunadb.store.catalog import index_backfill
+from faunadb.node.requests import Caller
+from faunadb.node.workers.jobs import JobTooSlow, WorkerDied
+from faunadb.store.catalog import definitions, index_backfill, index_builds
 from faunadb.store.history import mvcc_gc
 from faunadb.store.keyspace import keys
 from support.node import Cluster, Host
@@ -41,7 +49,7 @@ def stored_keys(host: Host, head: bytes) -> int:
 
 
 def begin_build(leader: Host) -> None:
-    """Add an index and let the leader propose the first step, without delivering it."""
+    """Add an index and let the leader pass the first step to a worker."""
     leader.data(ADD_INDEX)
     for _ in range(TIMEOUT_CHECK_EVERY_TICKS):
         leader.cluster.now_s += TICK_S
@@ -83,6 +91,7 @@ def test_queries_take_turns_with_an_index_build() -> None:
 def test_leadership_transfer_interrupts_an_index_build() -> None:
     leader = start(3)
     begin_build(leader)
+    leader.workers.run_builds()
 
     leader.member.transfer_leadership()
     leader.cluster.pump()
@@ -124,4 +133,188 @@ def test_history_is_removed_without_pauses_only_where_there_is_much(
 
     assert is_fast == (stored_keys(leader, head) == DOCUMENTS)
     leader.cluster.tick(5 * SECONDS)
+    assert DOCUMENTS == stored_keys(leader, head)
+
+
+def next_job(leader: Host) -> None:
+    """Advance the time until a held step waits for a worker."""
+    for _ in range(SECONDS):
+        if leader.workers.jobs:
+            return
+        leader.cluster.tick()
+    raise AssertionError("no step was submitted")
+
+
+def fail_step(leader: Host, error: FaunaError) -> None:
+    next_job(leader)
+    _, done = leader.workers.jobs.popleft()
+    done(error)
+
+
+def held_build() -> Host:
+    leader = start()
+    leader.workers.holds_builds = True
+    leader.data(ADD_INDEX)
+    return leader
+
+
+def finish_builds(leader: Host) -> None:
+    leader.workers.holds_builds = False
+    while leader.workers.jobs:
+        leader.workers.evaluate()()
+    leader.cluster.tick(SECONDS)
+
+
+def test_member_itself_never_computes_the_entries_of_a_build(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    leader, scan = held_build(), Mock()
+    monkeypatch.setattr(index_backfill, "DocumentRows", scan)
+
+    leader.cluster.tick(SECONDS)
+
+    scan.assert_not_called()
+    assert 1 == len(leader.workers.jobs)
+
+
+WRITES = (
+    "A.byId(id)?.update({other: 1})",
+    "A.byId(id)?.update({n: -1})",
+    "A.byId(id)?.update({n: id})",
+    "A.byId(id)?.update({m: 5})",
+    "A.byId(id)?.update({ttl: Time.now().add(1, 'days')})",
+    "A.byId(id)?.delete()",
+    "A.byId(id) ?? A.create({id: id, n: id})",
+)
+
+
+def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> None:
+    """Every pair of writes changes a document between the evaluation of a step and its commit."""
+    leader = start()
+    leader.workers.holds_builds = True
+    leader.data('A.definition.update({indexes: {byN: {values: [{field: "n"}, {field: "m"}]}}})')
+    pairs = list(product(WRITES, WRITES))
+
+    for first in range(0, DOCUMENTS, STEP):
+        next_job(leader)
+        deliver = leader.workers.evaluate()
+        for number, writes in list(enumerate(pairs))[first : first + STEP]:
+            for write in writes:
+                leader.data(f"let id = {number}\n{write}\nnull")
+        deliver()
+        leader.cluster.pump()
+
+    assert "complete" == leader.data(STATUS)
+    for first in range(-1, DOCUMENTS, 50):
+        indexed = f"A.byN({{from: {first}, to: {first + 49}}})"
+        scanned = f"A.where(.n >= {first} && .n <= {first + 49}).order(.n, .m)"
+        assert rows(leader, scanned) == rows(leader, indexed)
+
+
+def rows(leader: Host, source: str) -> object:
+    outcomes = leader.submit(query(f"{source}.map(a => [a.id, a.n, a.m]).toArray()"))
+    leader.cluster.pump()
+    finish_builds(leader)
+    return value(outcomes[0])
+
+
+def test_step_is_repeated_after_a_schema_change() -> None:
+    leader = held_build()
+    next_job(leader)
+    deliver = leader.workers.evaluate()
+    leader.data("A.definition.update({indexes: {byN: null}})")
+
+    deliver()
+    finish_builds(leader)
+
+    assert 0 == stored_keys(leader, keys.INDEXES)
+
+
+@pytest.mark.parametrize(
+    ("error", "attempts", "reason"),
+    [
+        (InvalidRequest("memory"), 1, "exceeded the memory or size limit"),
+        (WorkerDied("killed"), ATTEMPTS_MAX, "ended its worker process"),
+        (JobTooSlow("slow"), ATTEMPTS_MAX, "exceeded 30 s"),
+    ],
+)
+def test_step_beyond_the_bounds_fails_the_build_with_a_reason(
+    error: FaunaError, attempts: int, reason: str
+) -> None:
+    leader = held_build()
+
+    for _ in range(attempts):
+        fail_step(leader, error)
+    finish_builds(leader)
+
+    assert "failed" == leader.data(STATUS)
+    assert reason in leader.data("A.definition.indexes.byN.reason", typecheck=True)
+    assert 1 == leader.member.leadership.build_counts.failures
+    leader.data("A.definition.update({indexes: A.definition.indexes})")  # can be written back
+
+
+@pytest.mark.parametrize(
+    "errors",
+    [
+        [TooManyPending("queue full")] * 2 * ATTEMPTS_MAX,
+        [DeadlineExceeded("no worker")] * 2 * ATTEMPTS_MAX,
+        [WorkerDied("killed")] * (ATTEMPTS_MAX - 1),
+    ],
+)
+def test_step_that_is_not_at_fault_is_repeated(errors: list[FaunaError]) -> None:
+    leader = held_build()
+
+    for error in errors:
+        fail_step(leader, error)
+    finish_builds(leader)
+
+    assert "complete" == leader.data(STATUS)
+
+
+@pytest.fixture
+def add_build(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Caller]:
+    """Return a function that creates a database whose index must be built in the background."""
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", -1)
+    monkeypatch.setattr(index_builds, "SCAN_RECORDS_MAX", 3)
+
+    def add(leader: Host, *path: str) -> Caller:
+        leader.data(f"Database.create({{name: '{path[-1]}'}})", caller=Caller(path=path[:-1]))
+        leader.data('Collection.create({name: "A"})', caller=Caller(path=path))
+        leader.data(ADD_INDEX, caller=Caller(path=path))
+        return Caller(path=path)
+
+    return add
+
+
+def test_stuck_builds_of_one_tenant_do_not_delay_another(add_build: Callable[..., Caller]) -> None:
+    leader = Cluster(1).elect()
+    leader.workers.holds_builds = True
+    add_build(leader, "hostile")
+    for number in range(2 * BUILDS_MAX):
+        add_build(leader, "hostile", f"child{number}")
+    leader.cluster.tick(SECONDS)
+    leader.workers.holds_builds = False
+
+    other = add_build(leader, "other")
+    leader.cluster.tick(SECONDS)
+
+    assert "complete" == leader.data(STATUS, caller=other)
+    assert 1 < len(leader.workers.jobs) < BUILDS_MAX
+
+
+def test_paused_leader_builds_and_removes_nothing() -> None:
+    leader, head = start(), keys.collection_prefix(0, 1024)
+    leader.cluster.tick(SECONDS)  # The first sweep ends.
+    leader.member.leadership.is_background_paused = True
+    for_each(leader, "A.byId(n)!.update({m: 1})")
+    leader.data(ADD_INDEX)
+    leader.cluster.now_s += 3600
+
+    leader.cluster.tick(5 * SECONDS)
+
+    assert "building" == leader.data(STATUS)
+    assert 2 * DOCUMENTS == stored_keys(leader, head)
+    leader.member.leadership.is_background_paused = False
+    leader.cluster.tick(5 * SECONDS)
+    assert "complete" == leader.data(STATUS)
     assert DOCUMENTS == stored_keys(leader, head)

@@ -295,6 +295,7 @@ def batches(host: Host) -> list[float]:
     while not times_s or host.is_busy:
         before_s = store(host).waited_s
         host.deliver()
+        host.workers.run_builds()
         host.sync()
         host.member.flush_batch()
         times_s.append(store(host).waited_s - before_s)
@@ -559,7 +560,7 @@ def test_large_signature_is_never_parsed_on_event_loop() -> None:
 
 @pytest.mark.parametrize(("terms", "status"), [('"a"', 200), ('"a", "b"', 400)])
 def test_total_length_of_indexed_computed_fields_is_limited(terms: str, status: int) -> None:
-    """An index build would compile them on the event loop. The limit is on their total length."""
+    """A write would compile them on the event loop. The limit is on their total length."""
     leader = start()
     field = '{body: "doc => [' + "1," * 2100 + '2].length"}'
     outcomes = leader.submit(
@@ -628,7 +629,7 @@ def test_schema_of_a_child_database_is_type_checked_in_a_worker() -> None:
 
 
 def test_long_computed_field_cannot_be_indexed() -> None:
-    """An index build would compile it on the event loop."""
+    """A write would compile it on the event loop."""
     leader = start()
     body = "doc => [" + "1," * 5000 + "2].length"
     fields = (

@@ -56,7 +56,7 @@ class FakeTip:
         self.workers: list[Callable[[Evaluated | FaunaError], None]] = []
         self.valid, self.has_expired, self.is_open, self.closed = True, False, True, False
         self.known: dict[RequestId, IdempotencyRecord] = {}
-        self.background_steps: list[Evaluated | RemoveVersions] = []
+        self.removal_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
@@ -97,11 +97,8 @@ class FakeTip:
     def close(self) -> None:
         self.closed = True
 
-    def background_step(
-        self, ts: int, *, may_grow: bool, may_remove: bool
-    ) -> Evaluated | RemoveVersions | None:
-        step = self.background_steps.pop() if self.background_steps else None
-        return step if may_grow or isinstance(step, RemoveVersions) else None
+    def removal_step(self, ts: int) -> Evaluated | RemoveVersions | None:
+        return self.removal_steps.pop() if self.removal_steps else None
 
     def find(self, query: Query) -> IdempotencyRecord | None:
         assert query.request is not None
@@ -263,7 +260,7 @@ def test_queries_wait_for_worker_lease() -> None:
     """They wait in order, and fail if the leader resigns (safety rule 27)."""
     harness = LeaderHarness(granted=False)
     first, second = harness.submit(), harness.submit(seconds=0.5)
-    harness.leader.run_background_step()
+    harness.leader.run_removal_step()
     assert [] == harness.leader.proposals.take_payloads()
     harness.clock.s += 1
     harness.leader.lease_granted()
@@ -476,16 +473,13 @@ def test_only_background_steps_that_free_space_run_on_full_disk() -> None:
     harness = LeaderHarness()
     removal = RemoveVersions(b"a", b"b", NOW_US, 10)
     harness.has_space = False
-    harness.tip.background_steps = [Evaluated(OK, WRITE), removal]
-    harness.leader.run_background_step()
-    harness.leader.run_background_step()
+    harness.tip.removal_steps = [removal]
+    harness.leader.run_removal_step()
     assert [removal] == harness.commit()
+    assert not harness.leader.may_build
     harness.has_space = True
-    harness.tip.background_steps = [Evaluated(OK, WRITE)]
-    harness.leader.run_background_step()
-    (built,) = harness.commit()
 
-    assert isinstance(built, Transaction)
+    assert harness.leader.may_build
 
 
 def test_read_point_raises_ceiling_and_fails_on_resignation() -> None:

@@ -9,7 +9,7 @@ from faunadb.store.history.mvcc_gc import QUERY_US_MAX, RemovalPlanner
 from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.keyspace import keys
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, StoreHarness
+from support.store import LEADER_TERM, StoreHarness, next_build_step
 from support.store.harness import Program
 
 DATABASE = SystemCollection.DATABASE
@@ -168,7 +168,7 @@ def test_index_in_child_database_is_built() -> None:
         run(harness, path, lambda view, fields=fields: view.catalog.put_definition(1, 1024, fields))  # type: ignore[misc]
     delete(harness, "", numbers["d"])
     steps = 0
-    while (view := harness.view().catalog.advance_index_build()) is not None:
+    while (view := next_build_step(harness.view())) is not None:
         harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
         steps += 1
     assert 2 + 1 == steps

@@ -23,7 +23,7 @@ from faunadb.store.horizon import DAY_US
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import SchemaCache, schema_version
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, StoreHarness, next_index_id
+from support.store import LEADER_TERM, StoreHarness, next_build_step, next_index_id
 
 NAME_INDEX: Fields = {"by_name": {"terms": [{"field": ".name"}]}}
 
@@ -49,7 +49,7 @@ def build(harness: StoreHarness) -> int:
     steps = 0
     while True:
         view = harness.view()
-        if not view.catalog.advance_index_build():
+        if not next_build_step(view):
             return steps
         harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
         steps += 1
@@ -178,7 +178,7 @@ def test_index_on_small_collection_is_built_synchronously() -> None:
     assert [7] == lookup(harness, "n7")
     again = harness.define(1024, {"name": "Renamed", "indexes": NAME_INDEX})
     assert index == again.indexes[0]
-    assert not harness.view().catalog.advance_index_build()
+    assert not next_build_step(harness.view())
 
 
 def test_index_on_large_collection_is_built_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -192,7 +192,7 @@ def test_index_on_large_collection_is_built_in_steps(monkeypatch: pytest.MonkeyP
     (index,) = coll.indexes
     assert (IndexStatus.BUILDING, False) == (index.status, index.queryable)
     view = harness.view()
-    assert view.catalog.advance_index_build()
+    assert next_build_step(view)
     harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
     harness.run(lambda view: view.put(coll, 5, {"name": "moved"}, None))
     harness.run(lambda view: view.put(coll, 250, {"name": "moved"}, None))
@@ -251,7 +251,7 @@ def test_index_build_step_writes_bounded_bytes() -> None:
     sizes = []
     while True:
         view = harness.view()
-        if not view.catalog.advance_index_build():
+        if not next_build_step(view):
             break
         sizes.append(view.bytes_written)
         harness.commit(view.effects(harness.overlay.last, LEADER_TERM))
@@ -270,6 +270,7 @@ def test_unindexable_document_fails_index_build() -> None:
     assert 1 == build(harness)
     (index,) = harness.view().schema.collections[1024].indexes
     assert (IndexStatus.FAILED, False) == (index.status, index.queryable)
+    assert index.failure.startswith("The document with id 50 cannot be indexed. Key bytes")
 
 
 def test_document_with_oversized_index_entries_fails_index_build() -> None:

@@ -194,3 +194,14 @@
   unreachable: [3]
   unready_s: {3: 901.0}
   blocked: [RolloutStuck]
+- name: crash-looping members get a changed spec without a leader
+  templates: {good: GOOD}
+  pvcs: [1, 2, 3]
+  pods:
+    - {member_id: 1, template_hash: GOOD, ready: false, waiting: CrashLoopBackOff}
+    - {member_id: 2, template_hash: GOOD, ready: false, waiting: CrashLoopBackOff}
+    - {member_id: 3, template_hash: GOOD, ready: false}
+  unreachable: [1, 2]
+  actions:
+    - "delete Pod orders-1 (cannot start, and its template changed)"
+    - "delete Pod orders-2 (cannot start, and its template changed)"

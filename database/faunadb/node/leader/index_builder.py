@@ -1,0 +1,127 @@
+"""The scheduling of index builds on the leader.
+
+A tenant chooses the cost of a build step, through its computed fields, its migrations and the size
+of its documents. Every step is therefore a long write: a worker evaluates it, and `Leader`
+validates and proposes it. Each database has one step in flight, and the tenants share `BUILDS_MAX`.
+
+A build fails if a step exceeds a limit, or repeatedly kills its worker or runs out of time. The
+next step then only records the reason. A step that cannot get a worker or disk space is repeated.
+
+Invariants: no I/O. Only the queue of builds is replicated, so a new leader resumes every build.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+
+from faunadb.errors import InvalidRequest, QuotaExceeded
+from faunadb.model.codec import QueryResponse
+from faunadb.node.requests import NotLeader, Outcome, Query, Write
+from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.tenant import Tenant
+from faunadb.node.workers.jobs import BUILD_CONTINUES, BUILD_FAILED, JobTooSlow, WorkerDied
+from faunadb.ports import Clock
+from faunadb.store.catalog.index_builds import BuildStep, PendingBuild
+
+BUILDS_MAX = 8
+STEP_TIMEOUT_S = 30
+ATTEMPTS_MAX = 3  # for one step. A worker can also be killed for reasons of its own.
+RETRY_PAUSE_S = 0.2
+
+
+@dataclass(slots=True)
+class BuildCounts:
+    """The totals of one process, for its metrics."""
+
+    steps: int = 0
+    failures: int = 0
+
+
+@dataclass(slots=True)
+class _Build:
+    step: BuildStep
+    tenant: Tenant
+    due_s: float | None = 0.0  # None while the step is in flight
+    failed_attempts: int = 0
+
+
+class IndexBuilder:
+    """The running builds of one term.
+
+    `pending` returns the next slice of the queue. `wake` is called when a step becomes due at once.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        counts: BuildCounts,
+        pending: Callable[[], Iterable[PendingBuild]],
+        wake: Callable[[], None],
+    ) -> None:
+        self._clock, self._counts, self._pending, self._wake = clock, counts, pending, wake
+        self._builds: dict[int, _Build] = {}  # by database
+        self._shares = Shares(BUILDS_MAX)
+
+    def start_builds(self) -> None:
+        """Start the next pending builds whose tenants have a share left."""
+        for path, step in self._pending():
+            tenant = Tenant((*path, -1))
+            if step.database not in self._builds and self._shares.allows(tenant.path, 1):
+                self._shares.take(tenant.path, 1)
+                self._builds[step.database] = _Build(step, tenant)
+
+    def due_steps(self) -> list[Write]:
+        """Return the steps that the caller must now pass to `Leader.write`."""
+        now_s, writes = self._clock.monotonic_s(), []
+        for build in self._builds.values():
+            if build.due_s is not None and now_s >= build.due_s:
+                build.due_s = None
+                query = Query(
+                    b"",
+                    timeout_ms=STEP_TIMEOUT_S * 1000,
+                    attempts_max=1,
+                    tenant=build.tenant,
+                    build=build.step,
+                )
+                writes.append(Write(query, now_s + STEP_TIMEOUT_S, partial(self._done, build)))
+        return writes
+
+    def _done(self, build: _Build, outcome: Outcome | NotLeader) -> None:
+        if not isinstance(outcome, QueryResponse) or outcome.http_status != 200:
+            self._retry(build, outcome)
+            return
+        self._counts.steps += 1
+        self._counts.failures += outcome.data == BUILD_FAILED
+        if outcome.data == BUILD_CONTINUES:
+            build.due_s, build.failed_attempts = 0.0, 0
+            self._wake()
+        else:
+            del self._builds[build.step.database]
+            self._shares.release(build.tenant.path, 1)
+
+    def _retry(self, build: _Build, outcome: Outcome | NotLeader) -> None:
+        """Repeat a step that was not applied, or replace it with one that records the failure."""
+        build.due_s = self._clock.monotonic_s() + RETRY_PAUSE_S
+        reason = _failure_reason(outcome)
+        if not reason or build.step.failure:
+            return
+        build.failed_attempts += 1
+        if isinstance(outcome, InvalidRequest) or build.failed_attempts >= ATTEMPTS_MAX:
+            build.step = BuildStep(build.step.database, build.step.index, reason)
+
+
+def _failure_reason(outcome: Outcome | NotLeader) -> str:
+    """Return the reason to show to the tenant, or "" if the step itself is not at fault."""
+    advice = "Simplify the indexed fields, or make the largest documents smaller."
+    match outcome:
+        case QuotaExceeded():
+            return "The index does not fit in the storage quota. Delete data or raise the quota."
+        case InvalidRequest():
+            return f"A step of the build exceeded the memory or size limit of a query. {advice}"
+        case WorkerDied():
+            return f"A step of the build ended its worker process {ATTEMPTS_MAX} times. {advice}"
+        case JobTooSlow():
+            return f"A step of the build exceeded {STEP_TIMEOUT_S} s. {advice}"
+        case QueryResponse():
+            return "The build failed because of an internal error. See the leader's log."
+    return ""
