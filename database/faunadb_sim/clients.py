@@ -32,6 +32,16 @@ SETUP = (
     'Collection.create({ name: "Unique", constraints: [{ unique: [".key"] }] })',
     *(f'Register.create({{ id: "{n}", number: {n} }})' for n in range(REGISTERS)),
 )
+ITEMS = 130  # too many to index in the transaction that defines the index
+ITEM_SETUP = (
+    'Collection.create({ name: "Item", computed_fields: { m: { body: "item => 2 * item.n" } } })',
+    f"Set.sequence(0, {ITEMS}).forEach(n => Item.byId(n) ?? Item.create({{ id: n, n: n }}))",
+)
+DROP_ITEM_INDEX = "Item.definition.update({ indexes: { byM: null } })"
+ADD_ITEM_INDEX = 'Item.definition.update({ indexes: { byM: { values: [{ field: ".m" }] } } })'
+WRITE_ITEM = "Item.byId(id)!.update({ n: n })"
+ITEM_INDEX_STATUS = "Item.definition.indexes.byM?.status"
+IS_ITEM_INDEX_RIGHT = "Item.byM().map(.m).toArray() == Item.all().map(.m).toArray().order()"
 READ = "Register.byId(id)!.value"
 WRITE = "Register.byId(id)!.update({ value: value }).value"
 SLOW = "Set.sequence(0, 5000).count()\n"  # sends the query after it to a worker

@@ -56,6 +56,7 @@ class Options(msgspec.Struct, frozen=True):
     clock_jumps: float  # that clock jumps between the skewed and the true time
     clock_leaps: float  # a majority of the wall clocks, or all, jump together for a while
     schema_changes: float
+    index_builds: float  # of a large collection, which is written meanwhile
     changes: float  # membership changes
     transfers: float  # leadership transfers
     snapshots: bool
@@ -135,6 +136,7 @@ def generate_options(seed: int) -> Options:
         narrow_links=maybe(0.3, 0.3, 1.0),
         slow_sync_ms=maybe(0.2, 300, 2000),
         slow_link_ms=maybe(0.15, 50, 400),
+        index_builds=maybe(0.25, 0.3, 1.0),
     )
     if options.burst_ms > 10:  # only the IDs that a member generates share an idempotency record
         return msgspec.structs.replace(options, clients=8, without_request_id=0.7)

@@ -35,7 +35,16 @@ from faunadb.node.requests import Outcome
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history
-from faunadb_sim.clients import REGISTERS, SETUP, UNIQUE_PERIOD_US, Client, make_query
+from faunadb_sim.clients import (
+    IS_ITEM_INDEX_RIGHT,
+    ITEM_INDEX_STATUS,
+    ITEM_SETUP,
+    REGISTERS,
+    SETUP,
+    UNIQUE_PERIOD_US,
+    Client,
+    make_query,
+)
 from faunadb_sim.faults import FaultInjector, SlowHardware
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
@@ -74,6 +83,19 @@ def _check_progress(scheduler: Scheduler, hosts: list[Host], within_s: float) ->
             scheduler.coverage["write on slow hardware"] += 1
             return
     raise Violation(f"no progress: a connected majority committed no write in {within_s:.1f} s")
+
+
+def _check_index_build(scheduler: Scheduler, query: Callable[[str], QueryResponse]) -> None:
+    """Require that the last index build completes, with exactly the entries of the documents."""
+    end_us = scheduler.now_us + int(RECOVERY_S * US_PER_S)
+    while (status := query(ITEM_INDEX_STATUS).data) not in (b"null", b'"complete"'):
+        if scheduler.now_us >= end_us:
+            raise Violation(f"the index is still {status!r} after {RECOVERY_S} s")
+        scheduler.run(scheduler.now_us + POLL_US)
+    if status != b"null":
+        if query(IS_ITEM_INDEX_RIGHT).data != b"true":
+            raise Violation("an index that was built in the background differs from its documents")
+        scheduler.coverage["index built in the background"] += 1
 
 
 class Result(msgspec.Struct, frozen=True):
@@ -159,7 +181,7 @@ class Simulation:
             host.bootstrap(configuration)
             host.start()
         self._run_until(self._try_enable_writes, BOOTSTRAP_S, "no leader enabled writes")
-        for text in SETUP:
+        for text in SETUP + (ITEM_SETUP if self.options.index_builds else ()):
             self._query_until_success(text)
         leader = self._leader()
         self._last_bootstrap_entry = leader.member.core.last if leader is not None else NO_ENTRY
@@ -222,6 +244,8 @@ class Simulation:
         for host in minority:
             host.revive()
         self._run_until(self._is_converged, RECOVERY_S, "the cluster did not recover")
+        if self.options.index_builds:
+            _check_index_build(self.scheduler, self._query_until_success)
         self._query_until_success(LAST_WRITE)
         self._run_until(self._is_converged, RECOVERY_S, "the members did not converge")
         self._run_until(
