@@ -29,7 +29,9 @@ from faunadb.node.admin.models import (
     RootSecretSet,
     TransferLeaderRequest,
 )
+from faunadb.text import shortened
 
+TEXT_CHARACTERS_MAX = 1024  # of each string in a JSON response
 BODY_BYTES_MAX = 64 * 1024
 BODY_S = 30.0  # time to receive a request body
 AUDIT_REPEAT_S = 600.0
@@ -54,7 +56,6 @@ _STATUS: dict[str, int] = {
     "unavailable": 503,
     "outcome_unknown": 503,
 }
-_encode = msgspec.json.Encoder().encode
 _Body = TypeVar("_Body")
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -386,6 +387,19 @@ def _snapshot_headers(stream: SnapshotStream, offset: int) -> dict[str, str]:
         last = stream.size_bytes - 1
         headers["content-range"] = f"bytes {offset}-{last}/{stream.size_bytes}"
     return headers
+
+
+def _encode(body: Any) -> bytes:
+    """Encode a response in which no text is longer than `TEXT_CHARACTERS_MAX`."""
+
+    def bounded(value: Any) -> Any:
+        if isinstance(value, dict):
+            return {key: bounded(item) for key, item in value.items()}
+        if isinstance(value, list | tuple):
+            return [bounded(item) for item in value]
+        return shortened(value, TEXT_CHARACTERS_MAX) if isinstance(value, str) else value
+
+    return msgspec.json.encode(bounded(msgspec.to_builtins(body)))
 
 
 def _json_response(body: Any) -> web.Response:

@@ -1,12 +1,14 @@
-"""The `limits` of a `Database` document, which apply to that database and all its descendants.
+"""The limit on names, and the `limits` of a `Database` document.
 
-The document is stored in the parent, so no secret of the database itself can change them.
+Those apply to the database and all its descendants. The document is stored in the parent, so no
+secret of the database itself can change them.
 """
 
 from collections.abc import Sequence
 
 from faunadb.model.schema import Document
 
+NAME_CHARACTERS_MAX = 255  # of a definition, of anything that it names, and of a schema file
 REQUESTS_PER_SECOND = "requests_per_second"
 STORAGE_BYTES = "storage_bytes"
 QUERY_TIMEOUT_MS = "query_timeout_ms"

@@ -26,6 +26,9 @@ from faunadb.node.member import TICK_S
 from faunadb.raft.events import Role
 from faunadb.server.root_secrets import RootSecrets
 from faunadb.server.runtime import RunningMember
+from faunadb.text import shortened
+
+LABEL_CHARACTERS_MAX = 256
 
 
 class _Collector:
@@ -215,7 +218,8 @@ def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:
         yield _counter(name, help_text, value)
     storage = GaugeMetricFamily(
         "faunadb_database_storage_bytes",
-        "Storage of a child database and its descendants. Reported for at most 500 databases.",
+        "Storage of a child database and its descendants. Reported for at most 500 databases. "
+        "A path of more than 256 characters is cut off and ends with a hash.",
         labels=["database"],
     )
     for path, size_bytes in running.node.act(running.node.member.reads.storage_by_database) or ():
@@ -415,7 +419,21 @@ def render_metrics(
     registry.register(_CertificateCollector(credentials))
     registry.register(_RootSecretCollector(root_secrets))
     ProcessCollector(registry=registry)
-    return generate_latest(registry)
+    return generate_latest(_BoundedLabels(registry))
+
+
+class _BoundedLabels:
+    """The metrics of `registry`, with every label value shortened to `LABEL_CHARACTERS_MAX`."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        self._registry = registry
+
+    def collect(self) -> Iterator[Metric]:
+        for metric in self._registry.collect():
+            for sample in metric.samples:
+                for name, value in sample.labels.items():
+                    sample.labels[name] = shortened(value, LABEL_CHARACTERS_MAX)
+            yield metric
 
 
 def _gauge(name: str, help_text: str, value: float) -> GaugeMetricFamily:

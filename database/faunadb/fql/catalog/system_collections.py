@@ -21,6 +21,7 @@ from faunadb.fql.auth.credentials import (
     token_secret,
 )
 from faunadb.fql.auth.passwords import SALT_BYTES, is_current, password_hash
+from faunadb.fql.catalog.name_lengths import length_failures
 from faunadb.fql.catalog.protection import collection_deletion_failure
 from faunadb.fql.catalog.validate import (
     ACTIONS,
@@ -235,6 +236,8 @@ def validate_definition(
         charge_schema_change(rt)
     if coll == SystemCollection.COLLECTION and old is not None:
         rt.compiler.check(str(old.data))  # planning the migration parses the old fields
+    if failures := length_failures(stored):
+        raise constraint_error(action, subject, failures)
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data

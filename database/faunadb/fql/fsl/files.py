@@ -28,6 +28,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
+from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.model.schema import SystemCollection
 
 MAIN = "main.fsl"
@@ -225,6 +226,10 @@ def _with_explicit_wildcard(fields: Fields) -> Fields:
 def check_file_names(files: Mapping[str, Any]) -> None:
     """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files."""
     for name in files:
+        if len(name) > NAME_CHARACTERS_MAX:
+            raise InvalidSchemaFiles(
+                f"A filename has {len(name)} characters, and the limit is {NAME_CHARACTERS_MAX}"
+            )
         if not name.endswith(".fsl") or name.startswith("*"):
             raise InvalidSchemaFiles(f"Invalid filename `{name}`")
     if len(files) > FILES_MAX - (MAIN not in files):

@@ -1,5 +1,7 @@
 """The construction of the audit record for a query that has changed the catalog, or tried to."""
 
+import json
+
 import msgspec
 
 from faunadb.errors import Forbidden, InvalidRequest
@@ -15,12 +17,15 @@ from faunadb.store.writes.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
 from faunadb.store.writes.effects import Effects
 
 CLAIM_CHARACTERS_MAX = 256
+LOG_BYTES_MAX = 8 * 1024 * 1024  # for one transaction. The kubelet keeps five files of 10 MiB.
+_LINE_OVERHEAD_BYTES = 256  # the time, the member's name, the ID and the names of the fields
 
 
 def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effects:
     """Add the record of the changes in `view` to its effects, unless they cancel out.
 
-    Raises `InvalidRequest` if the record does not fit in the transaction's log entry.
+    Raises `InvalidRequest` if the record does not fit in the transaction's log entry, or would
+    write more than `LOG_BYTES_MAX` to the audit log.
     """
     changes = view.catalog.changes()
     if query.is_import:  # The entry of the batch stands for its credentials.
@@ -28,7 +33,9 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     if not changes:
         return effects
     actor, database = actor_of(query.caller, view), database_path(view.ancestors)
-    record = msgspec.msgpack.encode(AuditRecord(actor, query.source, database, changes))
+    audit = AuditRecord(actor, query.source, database, changes)
+    _check_log_size(audit)
+    record = msgspec.msgpack.encode(audit)
     pairs_count = len(effects.writes) + len(effects.deferred)
     size_bytes = view.bytes_written + PAIR_BYTES * pairs_count + len(record)
     if size_bytes > TRANSACTION_BYTES_MAX:
@@ -59,6 +66,19 @@ def with_denial(
         return response
     denial = Denial(attempted, database_path(view.ancestors), actor_of(query.caller, view))
     return msgspec.structs.replace(response, denial=denial)
+
+
+def _check_log_size(record: AuditRecord) -> None:
+    """Refuse a record whose lines, which each repeat its origin, could displace earlier ones."""
+    origin = json.dumps([msgspec.to_builtins(record.actor), record.source, record.database])
+    size_bytes = len(json.dumps(msgspec.to_builtins(record.changes)))
+    size_bytes += len(record.changes) * (len(origin) + _LINE_OVERHEAD_BYTES)
+    if size_bytes > LOG_BYTES_MAX:
+        raise InvalidRequest(
+            f"The transaction's {len(record.changes)} changes to definitions and secrets would "
+            f"write about {size_bytes} bytes to the audit log, and the limit is {LOG_BYTES_MAX} "
+            "bytes. Split it into smaller transactions."
+        )
 
 
 def actor_of(caller: Caller, view: QueryView) -> Actor:

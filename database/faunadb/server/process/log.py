@@ -2,9 +2,12 @@
 
 Each event is one line on standard error, with a level, a name and fields. The format is JSON with
 `--log-format json` (the default in the container image), and plain text otherwise.
+
+Invariants: an event is exactly one line of at most `LINE_BYTES_MAX`, whatever its fields contain.
 """
 
 import json
+import re
 import sys
 import time
 import traceback
@@ -12,7 +15,12 @@ from collections import Counter
 from pathlib import Path
 from typing import Literal, get_args
 
+from faunadb.text import shortened
+
+LINE_BYTES_MAX = 16_000  # Container runtimes split longer lines.
 STACK_FRAMES_MAX = 12
+_VALUE_CHARACTERS_MAX = 4096, 1024, 256, 32  # in a line that is too long, until it fits
+_UNPRINTABLE = re.compile(r"[^ -~]+")
 
 Level = Literal["info", "warning", "error"]
 LEVELS: tuple[Level, ...] = get_args(Level)
@@ -47,14 +55,30 @@ class Logger:
         return fields if self._json else {key: json.dumps(value) for key, value in fields.items()}
 
     def _write(self, event: str, level: str, fields: dict[str, object]) -> None:
+        line = self._line(event, level, fields)
+        for characters_max in _VALUE_CHARACTERS_MAX:
+            if len(line) < LINE_BYTES_MAX:
+                break
+            short = {key: _shortened(value, characters_max) for key, value in fields.items()}
+            line = self._line(event, level, short)
+        sys.stderr.write(line[: LINE_BYTES_MAX - 1] + "\n")
+
+    def _line(self, event: str, level: str, fields: dict[str, object]) -> str:
+        """Return an event in printable ASCII, without the newline."""
         now = time.time()
         if self._json:
             record = {"time": round(now, 3), "level": level, "logger": self._name, "event": event}
-            sys.stderr.write(json.dumps(record | fields, default=str) + "\n")
-            return
+            return json.dumps(record | fields, default=str)
         clock = time.strftime("%H:%M:%S", time.localtime(now))
         text = " ".join(f"{key}={value}" for key, value in fields.items())
-        sys.stderr.write(f"{clock} {level.upper():7} {event} {text}\n")
+        text = _UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text)
+        return f"{clock} {level.upper():7} {event} {text}"
+
+
+def _shortened(value: object, characters_max: int) -> object:
+    """Return `value`, or the beginning of its text if that is too long."""
+    text = value if isinstance(value, str) else json.dumps(value, default=str)
+    return value if len(text) <= characters_max else shortened(text, characters_max)
 
 
 class InternalErrorLog:

@@ -15,6 +15,7 @@ Note: numbers are never reused, so a new database cannot see the remains of a de
 
 from collections.abc import Iterator
 
+from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import ROOT, SystemCollection
 from faunadb.model.values import Fields
 from faunadb.store.horizon import INTERNAL
@@ -27,6 +28,7 @@ from faunadb.store.writes.buffer import Buffer
 NUMBER_MAX = 2**32 - 1  # A database number takes four bytes in a key.
 _HIGHEST = 0  # The ID of the root's record {"highest": the last allocated number}.
 _ANCESTORS = 1  # The ID of the ancestor record in every other database.
+_decode_name = fields_decoder(["name"])  # A tenant can store megabytes in the other fields.
 
 
 def allocate_database_number(buffer: Buffer) -> int:
@@ -103,8 +105,8 @@ def child_databases(reader: Reader, parent: int, ts: int) -> Iterator[tuple[int,
     start = keys.collection_prefix(parent, SystemCollection.DATABASE)
     for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
         if found.live_at(ts):
-            name = str(mvcc.decode_fields(found.raw, found.ts)["name"])
-            yield keys.entry_doc_id(found.prefix), name
+            (name,) = _decode_name(found.raw[mvcc.PAYLOAD_OFFSETS[found.raw[0]] :])
+            yield keys.entry_doc_id(found.prefix), str(name)
 
 
 def _definition_prefixes(record: Version, number: int) -> list[bytes]:

@@ -14,7 +14,7 @@ import aiohttp
 import msgspec
 import pytest
 
-from faunadb.api.admin import AdminServer
+from faunadb.api.admin import TEXT_CHARACTERS_MAX, AdminServer
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context, server_context
@@ -440,3 +440,13 @@ async def test_root_secrets_of_the_manual_are_passed_on(admin: AdminFixture) -> 
     assert (200, b"{}") == (status, body)
     request = json.loads(msgspec.json.encode(admin.administration.requests[0]))
     assert EXAMPLES["request root-secrets"] == request
+
+
+async def test_texts_in_a_response_are_limited(admin: AdminFixture) -> None:
+    long = "x" * 100_000
+    admin.administration.error = AdminError("not_leader", long, leader=MemberName(1, long))
+
+    _, body, _ = await admin.call("GET", "/cluster")
+
+    assert TEXT_CHARACTERS_MAX == len(json.loads(body)["error"]["message"])
+    assert len(body) < 3 * TEXT_CHARACTERS_MAX

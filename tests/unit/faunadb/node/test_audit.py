@@ -11,7 +11,9 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_secret_claim
 from faunadb.fql.auth.credentials import decode_secret
+from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
 from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.node.audit import audit_entries
 from faunadb.node.query import audit_record
 from faunadb.node.requests import Caller, Query
@@ -257,6 +259,27 @@ def test_record_counts_against_the_size_of_a_transaction(
     monkeypatch.setattr(audit_record, "TRANSACTION_BYTES_MAX", 100)
 
     assert [InvalidRequest] == statuses([audited.submit(query("Key.create({ role: 'admin' })"))])
+
+
+def test_log_volume_of_one_transaction_is_limited(
+    audited: Audited, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Each line repeats the path of the database, which is as long as possible here."""
+    monkeypatch.setattr(audit_record, "LOG_BYTES_MAX", 100_000)
+    path: tuple[str, ...] = ()
+    for name in ["d" * NAME_CHARACTERS_MAX] * DATABASE_DEPTH_MAX:
+        audited.run(f"Database.create({{ name: '{name}' }})", caller=Caller(path=path))
+        path += (name,)
+    audited.take()
+    keys = "Array.sequence(0, %d).forEach(_ => Key.create({ role: 'server' }))"
+
+    refused = audited.submit(query(keys % 40, caller=Caller(path=path)))
+    audited.run(keys % 33, caller=Caller(path=path))
+
+    assert [InvalidRequest] == statuses([refused])
+    for line in audited.take():
+        Logger("json", "m" * 63).audit(line.pop("action"), line)
+    assert 90_000 < len(capsys.readouterr().err) <= 100_000
 
 
 def test_large_transaction_is_written_in_steps_and_in_order(
