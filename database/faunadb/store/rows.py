@@ -19,6 +19,7 @@ from faunadb.model.values import Value
 from faunadb.store.documents import decode_version
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import NO_VALUES, PAYLOAD_OFFSETS, Pair
+from faunadb.store.meter import UNMETERED, Meter
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
 _ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
@@ -33,12 +34,16 @@ class ByteCounter(Protocol):
 class DocumentRows:
     """The documents in a range of one collection. `coll` is None for a system collection."""
 
-    __slots__ = ("_coll", "_counter", "_pairs")
+    __slots__ = ("_coll", "_counter", "_meter", "_pairs")
 
     def __init__(
-        self, pairs: Iterator[Pair], coll: CollectionDefinition | None, counter: ByteCounter
+        self,
+        pairs: Iterator[Pair],
+        coll: CollectionDefinition | None,
+        counter: ByteCounter,
+        meter: Meter = UNMETERED,
     ) -> None:
-        self._pairs, self._coll, self._counter = pairs, coll, counter
+        self._pairs, self._coll, self._counter, self._meter = pairs, coll, counter, meter
 
     def __iter__(self) -> Iterator[tuple[int, Pair]]:
         # This object lives as long as any row is in use, and must not keep the scan open.
@@ -54,6 +59,7 @@ class DocumentRows:
 
     def document(self, row: Pair) -> Document:
         key, raw = row
+        self._meter.charge_decoding(raw)
         number, doc_id = _unpack_document(key)
         return decode_version(raw, mvcc.version_ts(key), number, doc_id, self._coll)
 
@@ -65,6 +71,7 @@ class DocumentRows:
         def decode_fields(row: Pair) -> Sequence[Value]:
             key, raw = row
             if not migrated_before_us or migrated_before_us <= keys.key_ts(key) < keys.TS_MAX:
+                self._meter.charge_decoding(raw)
                 try:
                     return decode(raw[PAYLOAD_OFFSETS.get(raw[0], 0) :])
                 except Malformed:

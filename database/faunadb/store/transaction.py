@@ -47,6 +47,7 @@ from faunadb.store.keyspace.key_encoding import order_keys
 from faunadb.store.keyspace.mvcc import Pair
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
+from faunadb.store.meter import meter_of
 from faunadb.store.rows import DocumentRows, IndexRows
 from faunadb.store.schema import load_schema, schema_version
 from faunadb.store.writes.buffer import Buffer
@@ -90,6 +91,7 @@ class QueryView:
         buffer: Buffer | None = None,
     ) -> None:
         self._buffer = Buffer(reader, schema.scope, snapshot_ts) if buffer is None else buffer
+        self._meter = meter_of(reader)
         self._schema_of = schema_of
         self._complete_through_us = (
             snapshot_ts if complete_through_us is None else complete_through_us
@@ -233,6 +235,7 @@ class QueryView:
         if found is None:
             return None
         self.bytes_read += len(found.raw)
+        self._meter.charge_decoding(found.raw)
         return decode_version(found.raw, found.ts, coll, doc_id, self.schema.collections.get(coll))
 
     @property
@@ -270,7 +273,7 @@ class QueryView:
         """Return the documents that `scan` yields, without decoding them."""
         start, end = collection_range(self.schema.scope, coll, lower, upper)
         pairs = self._live(start, end, reverse=reverse, past=self._historical_ts(at, coll))
-        return DocumentRows(pairs, self.schema.collections.get(coll), self)
+        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter)
 
     def scan_index(
         self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None
@@ -301,12 +304,15 @@ class QueryView:
         now = Time.from_micros(self._buffer.ts)
         resolved_terms = [resolved(term, now) for term in terms]
         head = keys.terms_prefix(self.schema.scope, index.id, resolved_terms)
+        for bound in (lower, upper):
+            if bound is not None:
+                self._meter.charge_sorting(bound.values)
         bounds = index_range(head, index, _resolve_bound(lower, now), _resolve_bound(upper, now))
         past = self._historical_ts(at, coll)
         entries = self._live(bounds.start, bounds.end, reverse=reverse, past=past)
         if past is not None and past < index.since_us:
             context = IndexContext(
-                self.schema.scope, self.schema.collections[coll], self._compute, past
+                self.schema.scope, self.schema.collections[coll], self._compute, past, self._meter
             )
             computed = historical_entries(
                 self._buffer.reader, context, index, bounds.start, bounds.end
@@ -320,6 +326,7 @@ class QueryView:
             values = mvcc.decode_values(
                 found.raw, self._buffer.ts if found.ts is None else found.ts
             )
+            self._meter.charge_sorting(values)
             descending = [item.descending for item in index.values]
             return order_keys(values, descending) + found.prefix[-keys.ID_BYTES :]
 
@@ -331,6 +338,7 @@ class QueryView:
     def _count_bytes_read(self, entries: Iterator[Pair]) -> Iterator[Pair]:
         for pair in entries:
             self.bytes_read += len(pair[0]) - keys.SUFFIX_BYTES + len(pair[1])
+            self._meter.charge_decoding(pair[1])
             yield pair
 
     def _live(self, start: bytes, end: bytes, *, reverse: bool, past: int | None) -> Iterator[Pair]:
@@ -377,6 +385,7 @@ class QueryView:
 
     def _put(self, coll: CollectionDefinition, new: Document, *, enforce_unique: bool) -> None:
         raw = encode_document(new.data, new.ttl, new.original_ts)
+        self._meter.charge_decoding(raw)
         prefix = keys.document_prefix(self.schema.scope, coll.id, new.id)
         state = self._begin_write(coll, prefix)
         state.deleted = False
@@ -432,6 +441,7 @@ class QueryView:
             base = self._buffer.current(prefix)
             state = self._written[prefix] = WrittenDocument(base)
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
+                self._meter.charge_decoding(base.raw)
                 state.indexed = decode_document(base, coll)
         return state
 
@@ -452,7 +462,7 @@ class QueryView:
         """
         entries: dict[bytes, Entry] = {}
         by_index = []
-        context = IndexContext(self.schema.scope, coll, self._compute, self._buffer.ts)
+        context = IndexContext(self.schema.scope, coll, self._compute, self._buffer.ts, self._meter)
         for index in indexes:
             found = compute_entries(context, index, document)
             if coll.computed_fields and document.ts is None:

@@ -55,6 +55,7 @@ from faunadb.store.horizon import collection_horizon
 from faunadb.store.indexes.entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
+from faunadb.store.meter import meter_of
 from faunadb.store.transaction import QueryView
 
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # a page ends at this size; its last event may exceed it
@@ -362,7 +363,9 @@ class _Page:
         source, feed = self._source, self._feed
         if source.index is None:
             return True
-        index_context = IndexContext(feed.schema.scope, self._collection(), self._compute, feed.ts)
+        index_context = IndexContext(
+            feed.schema.scope, self._collection(), self._compute, feed.ts, meter_of(feed.reader)
+        )
         entries = compute_entries(index_context, source.index, document)
         return any(prefix.startswith(source.head) for prefix in entries)
 

@@ -1,4 +1,4 @@
-"""The limits on the store reads and the elapsed time of one evaluation on the event loop.
+"""The limits on the store reads, their memory and the time of one evaluation on the event loop.
 
 Steps count the work that a query asks for. They do not count the keys that a scan visits only to
 skip them, such as deleted, expired and superseded versions, nor the time spent waiting for a page
@@ -7,14 +7,18 @@ it. It raises `OverBudget`, which moves the query to a worker (safety rule 29 in
 `docs/internals/safety.md`).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.model.values import Value
 from faunadb.store.keyspace.ports import Reader
+from faunadb.store.meter import Meter, decoded_bytes, sorting_bytes
 
 KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
 BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
 TIME_ON_LOOP_S = 0.01
+MEMORY_ON_LOOP_BYTES = 4 * 1024 * 1024  # For decoded documents and computed index entries.
+_SMALL_VALUE_BYTES = 64  # The limits on keys and steps suffice for values up to this size.
 
 
 class TimeLimit:
@@ -43,17 +47,18 @@ class TimeLimit:
         self._has_overrun, self.until_s = True, now_s + TIME_ON_LOOP_S
 
 
-class MeteredReader:
+class MeteredReader(Meter):
     """A `Reader` for one evaluation. It raises `OverBudget` after too many keys or too long.
 
-    `budget` is the step budget of the same evaluation. It shares the time limit.
+    `budget` is the step budget of the same evaluation. It shares the time limit. As a `Meter`, it
+    also limits the memory for documents and index entries.
     """
 
-    __slots__ = ("_keys_left", "_limit", "_now_s", "_reader", "budget")
+    __slots__ = ("_keys_left", "_limit", "_memory_left", "_now_s", "_reader", "budget")
 
     def __init__(self, reader: Reader, now_s: Callable[[], float]) -> None:
         self._reader, self._now_s = reader, now_s
-        self._keys_left = KEYS_ON_LOOP
+        self._keys_left, self._memory_left = KEYS_ON_LOOP, MEMORY_ON_LOOP_BYTES
         self._limit = TimeLimit(now_s)
         self.budget = Budget(STEPS_ON_LOOP, check_time=self._limit.check)
 
@@ -74,6 +79,22 @@ class MeteredReader:
             self._charge(pair[1])
             yield pair
         self._charge(b"")  # The key that ended the scan.
+
+    def charge_memory(self, size_bytes: int) -> None:
+        self._memory_left -= size_bytes
+        if self._memory_left < 0:
+            raise OverBudget("memory")
+        self._limit.check()
+
+    def charge_decoding(self, raw: bytes) -> None:
+        if len(raw) > _SMALL_VALUE_BYTES:
+            # The estimate for this much of a value already exceeds the limit.
+            self._memory_left -= decoded_bytes(raw[: MEMORY_ON_LOOP_BYTES // 4])
+            if self._memory_left < 0:
+                raise OverBudget("memory")
+
+    def charge_sorting(self, values: Sequence[Value]) -> None:
+        self.charge_memory(sorting_bytes(values))
 
     def _charge(self, value: bytes) -> None:
         self._keys_left -= 1 + len(value) // BYTES_PER_KEY

@@ -15,6 +15,7 @@ from typing import Generic, Protocol, Self, TypeVar
 
 from faunadb.errors import QueryError
 from faunadb.model.audit import Change
+from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
@@ -24,7 +25,7 @@ from faunadb.model.schema import (
     Schema,
     SystemCollection,
 )
-from faunadb.model.values import Fields, Time
+from faunadb.model.values import Fields, Time, Value
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
 from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
@@ -33,6 +34,7 @@ from faunadb.store.catalog.index_builds import BuildStep, end_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
 from faunadb.store.indexes.entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.meter import nested_values
 from faunadb.store.schema import (
     SCHEMA_BYTES_MAX,
     bumps_schema,
@@ -42,6 +44,9 @@ from faunadb.store.schema import (
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.document_writes import WrittenDocument, encode_document
 
+# Secrets and definitions are decoded on the event loop, even for a query that runs in a worker.
+METADATA_VALUES_MAX = 10_000
+METADATA_BYTES_MAX = 256 * 1024  # For the documents that `SCHEMA_BYTES_MAX` does not limit.
 _SCHEMA_TOO_LARGE = (
     f"The schema of a database is limited to {SCHEMA_BYTES_MAX >> 22} MiB, where collections count "
     "twice and roles four times. Delete or shorten definitions, or use several databases."
@@ -99,6 +104,7 @@ class CatalogWriter(Generic[ViewT]):
         if a migration would leave a unique constraint without a complete index.
         """
         view, buffer = self._view, self._buffer
+        _check_metadata_size(coll, data.get("data"))
         buffer.is_audited |= coll in AUDITED
         if coll == SystemCollection.COLLECTION:
             data = prepare_collection(
@@ -222,3 +228,18 @@ class CatalogWriter(Generic[ViewT]):
     def backfill(self, step: BuildStep, is_late: Callable[[], bool]) -> IndexStatus:
         """Run a step of an index build in this database."""
         return backfill_step(self._buffer, self._view.schema, self._compute, step, is_late)
+
+
+def _check_metadata_size(coll: int, metadata: Value) -> None:
+    """Raise `invalid_request` if the `data` field of a system document is too large."""
+    if len(nested_values([metadata])) > METADATA_VALUES_MAX:
+        limit = f"{METADATA_VALUES_MAX} values"
+    elif coll in SYSTEM_INDEXED and len(encode_value(metadata)) > METADATA_BYTES_MAX:
+        limit = f"{METADATA_BYTES_MAX >> 10} KiB"
+    else:
+        return
+    raise QueryError(
+        "invalid_request",
+        f"The `data` field of this system document exceeds the limit of {limit}. Store the value "
+        "in a document of a collection instead.",
+    )

@@ -27,11 +27,13 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
 from faunadb.store.keyspace.mvcc import NO_VALUES, PLACEHOLDER, encode_version
+from faunadb.store.meter import UNMETERED, Meter
 
 Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 
 INDEX_KEY_BYTES_MAX = 64_000
 ENTRIES_PER_VERSION_MAX = 10_000  # Per document and index.
+_COLUMN_VALUE_BYTES = 1024  # The memory for finding one term or value of an entry.
 
 
 class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
@@ -81,6 +83,7 @@ class IndexContext(msgspec.Struct, frozen=True, gc=False):
     coll: CollectionDefinition
     compute: Compute
     now_us: int
+    meter: Meter = UNMETERED
 
 
 def check_collation(index: IndexDefinition) -> None:
@@ -146,6 +149,7 @@ def entries_for(
     if row and not index.values and ttl is None and _SINGLE_TERMS.issuperset(map(type, row)):
         encoded = encode_value(row)
         if len(encoded) <= INDEX_KEY_BYTES_MAX:
+            context.meter.charge_decoding(encoded)
             head = keys.index_prefix(context.scope, index.id) + keys.digest(encoded)
             return {keys.entry_prefix(head, b"", doc_id): _ENTRY_WITHOUT_VALUES}
     return _combined_entries(context, index, row, doc_id, ttl)
@@ -160,7 +164,7 @@ def _combined_entries(
     terms: Iterable[Sequence[Value]] = (row[:term_count],)
     values: Iterable[list[Value]] = (row[term_count:],)
     if list in map(type, row):
-        columns = [*map(_column, index.paths, row)]
+        columns = [_column(context, *pair) for pair in zip(index.paths, row, strict=True)]
         _check_count(index, doc_id, columns)
         terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
@@ -175,6 +179,8 @@ def _combined_entries(
             raw = encode_version(value, ttl)
             if len(raw) > INDEX_KEY_BYTES_MAX or len(encoded) > INDEX_KEY_BYTES_MAX:
                 raise _too_large(raw if len(raw) > INDEX_KEY_BYTES_MAX else encoded)
+            context.meter.charge_decoding(raw + encoded)
+            context.meter.charge_sorting(value or (None,))  # Without values, it counts the entry.
             # The bytes of a placeholder can also occur inside a number or a string.
             if (raw + encoded).count(PLACEHOLDER) and has_transaction_time([*term, *value]):
                 parts = encode_value(list(term)), encode_value(value)
@@ -204,10 +210,12 @@ def _too_large(key: bytes) -> QueryError:
     )
 
 
-def _column(path: Path, value: Value) -> list[Value]:
+def _column(context: IndexContext, path: Path, value: Value) -> list[Value]:
     """Return the value of `path` in a list, or the distinct elements of an `mva` array."""
     if path.mva and isinstance(value, list):
-        return _distinct(flattened(value)) or [None]
+        elements = flattened(value)
+        context.meter.charge_memory(_COLUMN_VALUE_BYTES * len(elements))
+        return _distinct(elements) or [None]
     return [value]
 
 
@@ -223,6 +231,7 @@ def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Docu
         return _get_path(document.data, rest)
     for field in context.coll.computed_fields:
         if field.name == first:
+            context.meter.charge_memory(_COLUMN_VALUE_BYTES)
             return _get_path(
                 context.compute(context.coll, field.name, document, context.now_us), rest
             )

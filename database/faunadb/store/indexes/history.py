@@ -41,6 +41,7 @@ def _entries(
     for version in versions:
         assert version.ts is not None
         if version.live_at(context.now_us):
+            context.meter.charge_decoding(version.raw)
             entries = compute_entries(context, index, decode_document(version, context.coll))
             for prefix, entry in entries.items():
                 yield prefix + keys.suffix(version.ts), entry.raw

@@ -91,9 +91,6 @@ def _levels(text: str) -> bytes:
 
 def escaped(raw: bytes) -> bytes:
     """Escape and terminate `raw`, keeping order: bytes up to 02 get a 02 prefix, and 01 ends it."""
-    if raw.translate(None, b"\x00\x01\x02") != raw:
-        raw = b"".join(
-            bytes((2, byte)) if byte <= 2 else bytes((byte,))  # Slow, but rarely needed.
-            for byte in raw
-        )
+    for byte in (b"\x02", b"\x01", b"\x00"):
+        raw = raw.replace(byte, b"\x02" + byte)
     return raw + _END
