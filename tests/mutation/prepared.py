@@ -73,8 +73,8 @@ MUTATIONS = (
     Mutation(
         name="stored array in a result costs too few steps",
         file="fql/executor/materialize.py",
-        old="_stored(rt, item, ts, 2)",
-        new="_stored(rt, item, ts, 1)",
+        old="                rt.charge(1 + (len(item) >> 2))\n",
+        new="",
         test=RANDOM,
     ),
 )

@@ -128,6 +128,9 @@ class StoredCodeCompiler:
     def check(self, text: str) -> None:
         """Allow any text. `within_budget` adds the limits of the event loop."""
 
+    def check_time(self) -> None:
+        """Allow any duration."""
+
 
 def compiler_of(schema: Schema) -> Compiler:
     """Return the compiler for the stored FQL text of the database that `schema` describes."""

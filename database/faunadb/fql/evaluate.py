@@ -22,6 +22,7 @@ from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.staged_view import query_view
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
@@ -98,6 +99,8 @@ def run(
             _check_schema(rt, program.span)
         result = materialize(rt, value)
     except QueryError as error:
+        if error.constraint_failures:  # Many paths can repeat one long field name.
+            charge_value(rt, error.constraint_failures)
         error.log = _log_lines(rt)
         error.stats = reported_stats(rt, budget.steps_max - rt.steps_left)
         raise

@@ -18,7 +18,14 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower_operators import lower_binary
-from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name, used_names
+from faunadb.fql.compiler.scope import (
+    NODES_PER_STEP,
+    OBJECT_NODES,
+    THIS,
+    Scope,
+    placeholder_name,
+    used_names,
+)
 from faunadb.fql.executor.hints import HINTED_METHODS as HINTED_CALLS
 from faunadb.fql.executor.member_access import (
     SUBSCRIPTABLE,
@@ -35,7 +42,7 @@ from faunadb.fql.executor.member_access import (
 )
 from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.calls import call_value, is_callable
-from faunadb.fql.runtime.display import checked_string, display, type_name
+from faunadb.fql.runtime.display import display, joined, type_name
 from faunadb.fql.runtime.documents import (
     SPECIAL_FIELDS,
     missing_document_error,
@@ -101,7 +108,11 @@ _DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
 
 def lower(node: Expr, scope: Scope) -> Code:
     """Return the code that evaluates `node`."""
-    return _LOWER[type(node)](node, scope)
+    nodes = scope.nodes = scope.nodes + 1
+    code = _LOWER[type(node)](node, scope)
+    if code in scope.constants:
+        scope.nodes = nodes  # The parts of a constant are not evaluated.
+    return code
 
 
 def constant(value: Any, scope: Scope) -> Code:
@@ -149,10 +160,8 @@ def _template(node: Template, scope: Scope) -> Code:
 
     def run(rt: Runtime, frame: Frame) -> str:
         try:
-            return checked_string(
-                rt,
-                "".join([p if isinstance(p, str) else display(rt, p(rt, frame)) for p in parts]),
-            )
+            texts = [p if isinstance(p, str) else display(rt, p(rt, frame)) for p in parts]
+            return joined(rt, "", texts)
         except QueryError as error:
             raise with_site(error, site) from None
 
@@ -174,6 +183,7 @@ def _object(node: Object, scope: Scope) -> Code:
     constants = scope.constants
     if all(code in constants for _, code in pairs):
         return constant({key: constants[code] for key, code in pairs}, scope)
+    scope.nodes += OBJECT_NODES
     return _fields(pairs)
 
 
@@ -276,12 +286,15 @@ def lambda_code(
     if variadic is not None:
         scope.add(variadic.name)
     first = scope.slots
+    scope.nesting.depth += 1
     run = body(scope) if callable(body) else lower(body, scope)
+    scope.nesting.depth -= 1
     return LambdaCode(
         parameters=len(parameters),
         variadic=variadic is not None,
         captures=captures,
         lets=scope.slots - first,
+        steps=1 + (scope.nodes + first) // NODES_PER_STEP,
         body=run,
         text=text,
         source=scope.source,
@@ -291,12 +304,13 @@ def lambda_code(
 
 def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
     """Return a new scope with the visible variables that `body` uses, except those in `own`."""
-    names = [n for n in used_names(body) if n in scope.names and n not in own]
-    return Scope(names, scope.source, scope.nulls)
+    names = [n for n in used_names(body, scope.nesting) if n in scope.names and n not in own]
+    return Scope(names, scope.source, scope.nulls, scope.nesting)
 
 
 def _closure(code: LambdaCode, scope: Scope) -> Code:
     slots = [scope.names[name] for name in code.captures]
+    scope.nodes += OBJECT_NODES + len(slots)
     if not slots:
         return lambda rt, frame: Lambda(code, [], rt.context)
     return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots], rt.context)
@@ -362,6 +376,7 @@ class _Receiver(msgspec.Struct, frozen=True, gc=False):
 
 def _chain(node: Chain, scope: Scope) -> Code:
     receiver = _Receiver(node.base.span, scope.origins_of(node.base))
+    scope.nodes += len(node.links) - 1
     return _links(lower(node.base, scope), receiver, node.links, scope)
 
 
@@ -375,6 +390,8 @@ def _links(
     for number, link in enumerate(links):
         calls = isinstance(link, Method) and link.call_optional
         if not isinstance(link, Bang) and (link.optional or calls):
+            scope.nesting.examine(len(links))
+            scope.nesting.depth += 1
             end = next(
                 (n for n in range(number, len(links)) if isinstance(links[n], Bang)), len(links)
             )
@@ -383,7 +400,9 @@ def _links(
             code = skip(code, receiver, links[number:end], scope, next_bang)
             for skipped in links[number:end]:
                 receiver = _receiver_after(skipped, receiver, scope)
-            return _links(code, receiver, links[end:], scope, bang)
+            code = _links(code, receiver, links[end:], scope, bang)
+            scope.nesting.depth -= 1
+            return code
         code = _LINKS[type(link)](code, receiver, link, scope)
         receiver = _receiver_after(link, receiver, scope)
     return code

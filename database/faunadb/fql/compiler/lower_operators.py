@@ -1,7 +1,7 @@
 """Lowering of binary operators to closures.
 
-`+`, `-` and the comparisons handle two Ints inline, and `==` and `!=` also handle two strings. All
-other cases call `runtime.operators`.
+`+`, `-` and the comparisons handle two Ints inline, and `==` and `!=` also handle short strings.
+All other cases call `runtime.operators`.
 
 Note: these closures are the hottest code in the evaluator. Any work added to them slows down every
 query.
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.budget import OverBudget
+from faunadb.fql.runtime.comparison import COMPARED_CHARS_PER_STEP
 from faunadb.fql.runtime.operators import LEFT_OPERAND_TYPES, OPERATORS, Operator, unknown_operator
 from faunadb.fql.runtime.stack_traces import NullOrigins, Site, with_null_origin, with_site
 from faunadb.fql.runtime.state import Code, Frame, Runtime
@@ -56,8 +56,8 @@ def _with_error_sites(operate: Operator, nulls: NullOrigins, sites: tuple[Site, 
 
     def run(rt: Runtime, first: Any, second: Any) -> Any:
         rt.steps_left -= 1
-        if rt.steps_left < 0:
-            raise OverBudget
+        if rt.steps_left < rt.checkpoint:
+            rt.check_budget()
         try:
             return operate(rt, first, second)
         except QueryError as error:
@@ -100,7 +100,7 @@ def _equals(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
         a, b = left(rt, frame), right(rt, frame)
         kind = type(a)
-        if kind is type(b) and (kind is str or kind is int):
+        if kind is type(b) and (kind is int or (kind is str and len(a) < COMPARED_CHARS_PER_STEP)):
             return a == b
         return slow(rt, a, b)
 
@@ -127,7 +127,7 @@ def _differs(left: Code, right: Code, slow: Operator) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
         a, b = left(rt, frame), right(rt, frame)
         kind = type(a)
-        if kind is type(b) and (kind is str or kind is int):
+        if kind is type(b) and (kind is int or (kind is str and len(a) < COMPARED_CHARS_PER_STEP)):
             return a != b
         return slow(rt, a, b)
 

@@ -14,6 +14,30 @@ from faunadb.fql.runtime.state import Code
 from faunadb.fql.syntax.nodes import Placeholder, Span, Variable
 
 THIS = "this'"  # The implicit parameter of a short lambda or a projection.
+NODES_PER_STEP = 8
+OBJECT_NODES = 2  # Added for an object or a closure, which takes more memory than other results.
+_FREE_NESTING_LEVELS = 8
+_DEEP_NODES_MAX = 10_000
+
+
+class Nesting:
+    """The `depth` of the functions and `?.` links around the code that is being lowered.
+
+    Each level examines all code inside it, and compiling cannot be interrupted. The work at levels
+    that ordinary code does not reach is therefore limited.
+    """
+
+    __slots__ = ("_deep_nodes", "depth")
+
+    def __init__(self) -> None:
+        self.depth = self._deep_nodes = 0
+
+    def examine(self, nodes: int) -> None:
+        """Count examining `nodes` at the current depth. Raises `RecursionError` at the limit."""
+        if self.depth >= _FREE_NESTING_LEVELS:
+            self._deep_nodes += nodes
+            if self._deep_nodes > _DEEP_NODES_MAX:
+                raise RecursionError
 
 
 def placeholder_name(index: int) -> str:
@@ -26,19 +50,23 @@ class Scope:
 
     `names` maps the currently visible variables to their slots, and `nulls` maps them to their null
     origins (see `stack_traces`). `slots` is the size of the frame and only grows. `constants` maps
-    the code of constant expressions to their values.
+    the code of constant expressions to their values. `nodes` counts the operations of the code,
+    whether or not a call reaches them.
     """
 
-    __slots__ = ("call", "constants", "names", "nulls", "slots", "source")
+    __slots__ = ("call", "constants", "names", "nesting", "nodes", "nulls", "slots", "source")
 
     def __init__(
         self,
         names: Sequence[str],
         source: str,
         nulls: Mapping[str, NullOrigins] = MappingProxyType({}),
+        nesting: Nesting | None = None,
     ) -> None:
         self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
         self.slots = len(names)
+        self.nodes = 0
+        self.nesting = nesting or Nesting()
         self.source = source
         self.constants: dict[Code, Any] = {}
         self.nulls = {name: nulls.get(name) for name in names}
@@ -65,10 +93,12 @@ class Scope:
         return call
 
 
-def used_names(root: Any) -> list[str]:
+def used_names(root: Any, nesting: Nesting) -> list[str]:
     """Return the sorted names of all variables and placeholders that a tree refers to."""
     found: set[str] = set()
-    for node in walk_nodes(root):
+    nodes = list(walk_nodes(root))
+    nesting.examine(len(nodes))
+    for node in nodes:
         if isinstance(node, Variable):
             found.add(node.name)
         elif isinstance(node, Placeholder):

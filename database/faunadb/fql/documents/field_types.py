@@ -13,10 +13,11 @@ import msgspec
 from faunadb.cache import MEMO, code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.documents.field_checks import Check, compile_check
-from faunadb.fql.documents.type_errors import find_field_mismatches, find_mismatches
+from faunadb.fql.documents.type_errors import TypeMismatch, find_field_mismatches, find_mismatches
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import ConstraintFailure, constraint_error
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import OBSERVATION, Lambda, Runtime
 from faunadb.fql.runtime.storable import Path, to_stored
 from faunadb.fql.syntax.error_summary import SourceText, summary
@@ -103,11 +104,10 @@ def check_fields(
         rt.charge(steps)
         return []
     mismatches = find_field_mismatches(rt, plan.types, wildcard, stored, ())
-    rt.charge(TYPE_ERROR_STEPS * len(mismatches))
     return [
         (
             (("data", *mismatch.path) if mismatch.path[0] in _METADATA_FIELDS else mismatch.path,),
-            mismatch.message,
+            _message(rt, mismatch),
         )
         for mismatch in mismatches
     ]
@@ -121,8 +121,16 @@ _METADATA_FIELDS = ("id", "ts", "ttl")
 def check_value(rt: Runtime, expected: Type, value: Any, path: Path) -> list[ConstraintFailure]:
     """Return the type errors of `value`, which is located at `path`."""
     mismatches = find_mismatches(rt, expected, value, path)
-    rt.charge(TYPE_ERROR_STEPS * len(mismatches))
-    return [((mismatch.path,), mismatch.message) for mismatch in mismatches]
+    return [((mismatch.path,), _message(rt, mismatch)) for mismatch in mismatches]
+
+
+def _message(rt: Runtime, mismatch: TypeMismatch) -> str:
+    """Charge for reporting `mismatch`, and return its message, which may show a large value."""
+    rt.charge(TYPE_ERROR_STEPS)
+    charge_value(rt, mismatch.value)
+    message = mismatch.message
+    charge_value(rt, message)
+    return message
 
 
 # ---------------------------------------------------------------- defaults

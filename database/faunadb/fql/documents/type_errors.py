@@ -149,6 +149,7 @@ def _check_parts(rt: Runtime, parts: Iterable[_Part], parent: Path) -> list[Type
     for key, expected, value in parts:
         path = (*parent, key)
         if expected is None:
+            rt.charge(1)
             mismatches.append(TypeMismatch(path, Reason.UNEXPECTED_FIELD))
             continue
         result = find_mismatches(rt, expected, value, path)

@@ -34,6 +34,7 @@ from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.registry import GLOBALS
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
     PAGE_SIZE_MAX,
     SERVER_ROLES,
@@ -69,6 +70,7 @@ from faunadb.model.values import (
 VERSION = 5
 KEY_BYTES = 32
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
+_CODE_CHARS_PER_STEP = 16
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
 )
@@ -129,12 +131,12 @@ def _encrypt_token(
     rt: Runtime, kind: str, snapshot: int | None, size: int, position: Any, source: SetValue
 ) -> str:
     context = rt.context
+    charge_value(rt, [position, source], with_code=True)
     body = encode_value(
         [VERSION, kind, rt.schema.scope, context.incarnation, encode_issuer(rt),
          rt.view.snapshot_ts, snapshot, size, _encode(rt, position), _encode(rt, source),
          _encode(rt, list(snapshot_privileges(rt)))]
     )  # fmt: skip
-    rt.charge(len(body) >> 5)
     return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
 
 
@@ -216,7 +218,6 @@ def _encode(rt: Runtime, value: Any) -> Any:
         return replace_surrogates(value)
     if kind in _PLAIN:
         return value
-    rt.charge(1)
     match value:
         case Long():
             return ["L", int(value)]
@@ -276,13 +277,9 @@ def _encoded_fields(set_type: type) -> tuple[str, ...]:
 
 def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
     captured = [_encode(rt, item) for item in value.captured]
-    return [
-        "f",
-        value.code.text(),
-        list(value.code.captures),
-        captured,
-        encode_author(rt, value.author),
-    ]
+    text = value.code.text()
+    rt.charge(len(text) // _CODE_CHARS_PER_STEP)
+    return ["f", text, list(value.code.captures), captured, encode_author(rt, value.author)]
 
 
 class _Decoder:

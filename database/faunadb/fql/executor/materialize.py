@@ -22,6 +22,7 @@ from faunadb.fql.runtime.documents import (
     missing_cause,
     read,
 )
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
     Collection,
     Cursor,
@@ -57,18 +58,22 @@ def materialize(
     rt: Runtime, value: Any, set_depth: int = 0, *, in_document: bool = False
 ) -> Result:
     """Return the result tree for `value`. `set_depth` counts the sets that enclose it."""
+    if type(value) is not Doc:
+        charge_value(rt, value)
+    return _result(rt, value, set_depth, in_document=in_document)
+
+
+def _result(rt: Runtime, value: Any, set_depth: int, *, in_document: bool) -> Result:
+    """Return the result tree for a value that has been charged for."""
     kind = type(value)
     if kind is Doc and not in_document:
         return _document(rt, value, set_depth)
     if kind in _PLAIN:
-        if kind is str and len(value) > 64:
-            rt.charge(len(value) >> 6)
         return value
     if kind is dict:
         return _container(rt, value.copy(), value.items(), set_depth, in_document=in_document)
     if kind is list:
         return _container(rt, value.copy(), enumerate(value), set_depth, in_document=in_document)
-    rt.charge(1)
     if kind is Id:
         return IdResult(value.value)
     if kind is Doc:
@@ -95,14 +100,9 @@ def _container(
     in_document: bool,
 ) -> Any:
     """Replace the `items` of the object or array `result` that are not plain, and return it."""
-    rt.charge(1 + (len(result) >> 2))
     for key, item in items:
-        kind = type(item)
-        if kind is str:
-            if len(item) > 64:
-                rt.charge(len(item) >> 6)
-        elif kind not in _PLAIN:
-            result[key] = materialize(rt, item, set_depth, in_document=in_document)
+        if type(item) not in _PLAIN:
+            result[key] = _result(rt, item, set_depth, in_document=in_document)
     return result
 
 
@@ -116,7 +116,8 @@ def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
         and rt.hints is None
         and SPECIAL_FIELDS.isdisjoint(document.data)
     ):
-        fields = _stored(rt, document.data, document.ts, 1)
+        charge_value(rt, document.data)
+        fields: Any = _stored(rt, document.data, document.ts)
         return DocumentResult(
             definition.name, doc.id, None, document.shown_ts, document.ttl, fields
         )
@@ -124,8 +125,7 @@ def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     if document is None:
         rt.charge(1)
         return _reference_result(doc, coll, missing_cause(rt, doc))
-    known = all_fields(rt, doc, document)
-    fields = _container(rt, known, known.items(), set_depth, in_document=True)
+    fields = materialize(rt, all_fields(rt, doc, document), set_depth, in_document=True)
     name = None
     if doc.name is not None:
         name = str(document.data.get("name", doc.name))
@@ -134,27 +134,23 @@ def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     )
 
 
-def _stored(rt: Runtime, value: Any, ts: int | None, passes: int) -> Any:
+def _stored(rt: Runtime, value: Any, ts: int | None) -> Any:
     """Return the result for a stored object or array of the version written at `ts`.
 
-    This skips the run-time values that `all_fields` would build, and charges the same steps: one of
-    the `passes` for converting a nested container, and one for materializing it.
+    This skips the run-time values that `all_fields` would build, and charges the same steps for
+    converting a nested container.
     """
-    rt.charge(passes * (1 + (len(value) >> 2)))
     result = value
     for key, item in value.items() if type(value) is dict else enumerate(value):
         kind = type(item)
-        if kind is str:
-            if len(item) > 64:
-                rt.charge(len(item) >> 6)
-        elif kind not in _PLAIN_STORED:
+        if kind not in _PLAIN_STORED:
             if kind is Ref:
-                rt.charge(1)
                 found: Any = _reference(rt, from_stored(item, rt, None))
             elif kind is TransactionTime:
                 found = item if ts is None else Time.from_micros(ts)
             else:
-                found = _stored(rt, item, ts, 2)
+                rt.charge(1 + (len(item) >> 2))
+                found = _stored(rt, item, ts)
             if found is not item:
                 result = value.copy() if result is value else result
                 result[key] = found
@@ -174,7 +170,8 @@ def _set(rt: Runtime, source: SetValue, set_depth: int, *, in_document: bool) ->
         return SetTokenResult(_token(encode_cursor(rt, source, None, source.size)))
     items, position = page(rt, source, source.size, None)
     after = None if position is None else _token(encode_cursor(rt, source, position, source.size))
-    return PageResult([materialize(rt, item, set_depth + 1) for item in items], after)
+    data: Any = materialize(rt, items, set_depth + 1)
+    return PageResult(data, after)
 
 
 def _token(cursor: Cursor) -> TokenResult:

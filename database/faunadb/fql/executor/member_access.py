@@ -13,6 +13,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.runtime.calls import is_callable
+from faunadb.fql.runtime.comparison import COMPARED_CHARS_PER_STEP
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import MODULES, document_field, exists, read_existing
 from faunadb.fql.runtime.errors import (
@@ -205,6 +206,8 @@ def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
                 "invalid_argument",
                 f"expected value for `key0` of type String, received {type_name(key)}",
             )
+        if len(key) >= COMPARED_CHARS_PER_STEP:
+            rt.charge(len(key) // COMPARED_CHARS_PER_STEP)
         return get_member(rt, this, key)
     index = coerce_int(key)
     if index is MISMATCH:

@@ -35,7 +35,7 @@ from faunadb.fql.executor.scans import (
     is_unrestricted,
 )
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
-from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
+from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
 from faunadb.fql.runtime.comparison import hash_key, sort_key, structurally_equal
 from faunadb.fql.runtime.display import type_name
@@ -318,7 +318,7 @@ class FlatMapSet(SetValue):
         part = call_set_callback(rt, self.function, (value,), self.at)
         if not isinstance(part, SetValue):
             raise add_callback_frame(type_mismatch("Set<Any>", type_name(part)), self.function)
-        return part.reverse() if self.backward else part
+        return reversed_set(rt, part) if self.backward else part
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse(), backward=True)
@@ -333,6 +333,7 @@ class ConcatSet(SetValue):
     size: int = PAGE_SIZE
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        rt.charge(1)
         side, inner = (0, None) if after is None else after
         for number, part in enumerate((self.first, self.second)):
             if number < side:
@@ -485,6 +486,22 @@ def head(source: SetValue, count: int, after: Any = None) -> SetValue:
     return source if inner is source.source else replace(source, source=inner)
 
 
+def reversed_set(rt: Runtime, source: SetValue) -> SetValue:
+    """Charge for copying the tree of `source`, whose branches may be shared, and reverse it."""
+    pending = [source]
+    while pending:
+        part = pending.pop()
+        rt.charge(1 + len(part.items) // COPIED_ELEMENTS_PER_STEP if type(part) is ArraySet else 1)
+        pending += parts_of(part).values()
+    return source.reverse()
+
+
+def parts_of(source: SetValue) -> dict[str, SetValue]:
+    """Return the sets from which `source` is derived, by the names of their fields."""
+    names = ("source", "first", "second")
+    return {name: getattr(source, name) for name in names if hasattr(source, name)}
+
+
 def read_all(rt: Runtime, source: SetValue) -> list[Any]:
     """Return all elements. Raises `value_too_large` if there are more than 16,000."""
     items = []
@@ -492,6 +509,7 @@ def read_all(rt: Runtime, source: SetValue) -> list[Any]:
         items.append(item)
         if len(items) > ELEMENTS_MAX:
             raise _too_many_elements()
+    rt.charge(len(items) >> 3)
     return items
 
 
@@ -576,6 +594,7 @@ def _paginate_drop(rt: Runtime, source: DropSet, size: int, after: Any) -> Page:
 
 
 def _paginate_concat(rt: Runtime, source: ConcatSet, size: int, after: Any) -> Page:
+    rt.charge(1)
     side, inner = (0, None) if after is None else after
     items: list[Any] = []
     if side == 0:
@@ -622,11 +641,8 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
         return ArraySet(items, source.size)
     if isinstance(source, TakeSet):
         source = replace(source, source=head(source.source, source.limit))
-    parts = {
-        name: freeze_order(rt, getattr(source, name))
-        for name in ("source", "first", "second")
-        if hasattr(source, name)
-    }
+    rt.charge(1)
+    parts = {name: freeze_order(rt, part) for name, part in parts_of(source).items()}
     return replace(source, **parts) if parts else source  # type: ignore[type-var]
 
 
@@ -683,8 +699,8 @@ def distinct(rt: Runtime, items: list[Any]) -> list[Any]:
     seen: dict[Any, list[Any]] = {}
     unique = []
     for item in items:
-        rt.charge(1)
-        bucket = seen.setdefault(hash_key(item), [])
+        bucket = seen.setdefault(hash_key(rt, item), [])
+        rt.charge(1 + len(bucket))
         if not any(structurally_equal(rt, item, other) for other in bucket):
             bucket.append(item)
             unique.append(item)

@@ -1,9 +1,15 @@
 """The step budget, which limits the work of one evaluation.
 
 The budget keeps a query on the event loop from delaying Raft heartbeats (safety rule 1 in
-`docs/internals/safety.md`). A step is roughly one call, one row read or a few dozen bytes built.
-Every operation that a query can repeat must charge steps. A query that runs out is abandoned
-without effects, and the node may evaluate it again on a worker with a larger budget.
+`docs/internals/safety.md`), and from allocating more than a few MiB there. A query that runs out
+is abandoned without effects, and the node may evaluate it again on a worker with a larger budget.
+
+A step is roughly one call or `STEP_BYTES` of data. Steps are charged before the work is done:
+
+- A call of a lambda costs the size of its code (`compiler/scope.py`).
+- A call of a built-in function costs the length of its strings and arrays (`registry.Method`).
+- Processing a whole value costs its expanded size (`sizes.charge_value`).
+- Any other loop or allocation whose size a query chooses must charge for itself.
 
 Note: the Python stack is limited too. `Budget.deep` means that the caller runs on a thread with a
 stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Without it, a deeply
@@ -20,12 +26,17 @@ FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
 STEPS_ON_LOOP = 4_000  # The budget on the event loop: about 1 ms.
 # The charge for an operation that cannot be interrupted. It forces the query onto a worker.
 STEPS_OFF_LOOP = 2 * STEPS_ON_LOOP
+CLOCK_STEPS = 128  # On the event loop, the time limit is checked after this many steps.
+STEP_BYTES = 64  # The characters or bytes that one step may process.
+ELEMENT_BYTES = 16  # The size of an array element or a field, besides its content.
+COPIED_ELEMENTS_PER_STEP = 16  # For copying references, without looking at the elements.
 ROW_STEPS = 20  # Reading, decoding and authorizing one row of a scan.
 READ_STEPS = 10  # Reading one document by ID.
 WRITE_STEPS = 20
 ENTRY_STEPS = 20  # Each entry of a document that has many entries in one index.
 TYPE_ERROR_STEPS = 20  # Reporting one field type error in the response and its summary.
 STEPS_IN_WORKER = 100_000_000
+VALUE_BYTES_MAX = 128 * 1024 * 1024  # The limit on the expanded size of a value, also in a worker.
 # A loop over an array leaves the event loop early if, going by this many elements, it needs this
 # multiple of the remaining steps.
 FORECAST_ELEMENTS = 8
@@ -33,7 +44,7 @@ FORECAST_MARGIN = 1.5
 
 
 class OverBudget(Exception):
-    """The query ran out of "steps", "stack", "keys" or "time". None of its writes were applied."""
+    """The query ran out of "steps", "stack", "keys", "memory" or "time". It has no effects."""
 
     def __init__(self, resource: str = "steps") -> None:
         super().__init__(f"query exceeded its {resource} budget")
@@ -50,3 +61,9 @@ class Budget(msgspec.Struct, eq=False, gc=False):
     deep: bool = False
     spent: int = 0
     check_time: Callable[[], None] | None = None
+
+    def check_text(self, pieces: int, size_bytes: int) -> None:
+        """Raise `OverBudget` if a text that is built after the evaluation has become too long."""
+        bytes_max = min(self.steps_max * STEP_BYTES, VALUE_BYTES_MAX)
+        if pieces * ELEMENT_BYTES + size_bytes > bytes_max:
+            raise OverBudget("memory")

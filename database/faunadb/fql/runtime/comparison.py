@@ -12,9 +12,12 @@ from -0.0. Under `structurally_equal`, the opposite holds.
 """
 
 import math
+from collections.abc import Callable
 from typing import Any
 
+from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.documents import read
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
     BoundMethod,
     Collection,
@@ -30,16 +33,18 @@ from faunadb.fql.runtime.state import (
 )
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 
+COMPARED_CHARS_PER_STEP = 1024
 _INTEGERS = frozenset({int, Long})
 _NUMBERS = frozenset({int, Long, float})
 _NAMED = frozenset({Module, Collection})
-_SCALARS = frozenset({str, bytes, bool, Time, Date, TransactionTime})
+_SCALARS = frozenset({bool, Time, Date, TransactionTime})
+_Relation = Callable[[Runtime, Any, Any], bool]
 
 
 def equal(rt: Runtime, left: Any, right: Any) -> bool:
     """Return the result of `left == right`."""
     a, b = type(left), type(right)
-    if a is b and (a is str or a is int or a is bool):
+    if a is b and (a is int or a is bool or (a is str and len(left) < COMPARED_CHARS_PER_STEP)):
         return bool(left == right)
     if left is right:
         return True
@@ -89,17 +94,9 @@ def _as_id(value: Any) -> int | None:
 
 
 def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
-    rt.charge(1)
     match left:
-        case list():
-            return len(left) == len(right) and all(
-                equal(rt, a, b) for a, b in zip(left, right, strict=True)
-            )
-        case dict():
-            return left.keys() == right.keys() and all(
-                equal(rt, value, right[key]) for key, value in left.items()
-            )
         case BoundMethod():
+            rt.charge(1)
             if left.method is not right.method:
                 return False
             # Methods are equal if their receivers compare as equal. Two distinct arrays never do
@@ -108,13 +105,38 @@ def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
             return both[0] is both[1] or (type(both[0]) is not list and equal(rt, *both))
         case Lambda():
             return False
+    return _equal_parts(rt, left, right, equal)
+
+
+def _equal_parts(rt: Runtime, left: Any, right: Any, relation: _Relation) -> bool:
+    """Compare two values of one type, using `relation` for the elements of containers.
+
+    A comparison allocates nothing and may end early, so each level is charged when it is reached.
+    """
+    rt.charge(1)
+    kind = type(left)
+    if kind is list or kind is dict:
+        if len(left) != len(right):
+            return False
+        rt.charge(len(left) >> 2)
+        if kind is list:
+            return all(relation(rt, a, b) for a, b in zip(left, right, strict=True))
+        return bool(left.keys() == right.keys()) and all(
+            relation(rt, value, right[key]) for key, value in left.items()
+        )
+    if left is right:
+        return True
+    if kind is str or kind is bytes:
+        rt.charge(min(len(left), len(right)) // COMPARED_CHARS_PER_STEP)
+    elif kind is Cursor or isinstance(left, SetValue):
+        charge_value(rt, left, with_code=True)
     return bool(left == right)
 
 
 def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
     """Return whether two values match for `includes`, `indexOf` and `distinct`."""
     a, b = type(left), type(right)
-    if a is b and (a is str or a is int or a is bool):
+    if a is b and (a is int or a is bool or (a is str and len(left) < COMPARED_CHARS_PER_STEP)):
         return bool(left == right)
     if left is None or right is None:
         return left is right
@@ -124,30 +146,25 @@ def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
         return bool(left == right)
     if a is Id or b is Id:
         return _as_id(left) == _as_id(right) is not None
-    if a is not b:
-        return False
-    rt.charge(1)
-    if a is list:
-        return len(left) == len(right) and all(
-            structurally_equal(rt, x, y) for x, y in zip(left, right, strict=True)
-        )
-    if a is dict:
-        return bool(left.keys() == right.keys()) and all(
-            structurally_equal(rt, value, right[key]) for key, value in left.items()
-        )
-    return left is right or bool(left == right)
+    return a is b and _equal_parts(rt, left, right, structurally_equal)
 
 
-def hash_key(value: Any) -> Any:
+def hash_key(rt: Runtime, value: Any) -> Any:
     """Return the key by which `distinct` groups values before it compares them.
 
     1 and 1.0 have different keys, and so do ID("1") and "1". 0 and 0.0 have the same key.
     """
+    if type(value) is list or type(value) is dict:
+        charge_value(rt, value)
+    return _hash_key(value)
+
+
+def _hash_key(value: Any) -> Any:
     kind = type(value)
     if kind is list:
-        return (list, tuple(hash_key(item) for item in value))
+        return (list, tuple(_hash_key(item) for item in value))
     if kind is dict:
-        return (dict, frozenset((key, hash_key(item)) for key, item in value.items()))
+        return (dict, frozenset((key, _hash_key(item)) for key, item in value.items()))
     if kind is Long:
         return (int, int(value))
     if kind is float and value == 0.0:
@@ -177,6 +194,8 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
         if left > right:
             return 1
     if a is str and b is str:
+        if (length := len(left) + len(right)) >= COMPARED_CHARS_PER_STEP:
+            rt.charge(length // COMPARED_CHARS_PER_STEP)
         if left.isascii() and right.isascii():
             return _three_way(left, right)
         return _three_way(utf16(left), utf16(right))
@@ -195,8 +214,8 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
         return _three_way(sort_key(rt, left), sort_key(rt, right)) or -1
     if a is Uuid:
         return _three_way(_uuid_key(left), _uuid_key(right))
-    if a is Cursor:
-        return _three_way(left.text, right.text)
+    if a is Cursor or a is bytes:
+        return _three_way(sort_key(rt, left), sort_key(rt, right))
     if a is Doc:
         return _three_way((left.id, left.name or ""), (right.id, right.name or ""))
     if a in _SCALARS:
@@ -234,17 +253,23 @@ _SET_RANK = 13
 def sort_key(rt: Runtime, value: Any) -> Any:
     """Return the key of `value` in the total order. Containers are keyed by their content."""
     kind = type(value)
+    if kind not in _NUMBERS and (kind is not str or len(value) > STEP_BYTES):
+        charge_value(rt, value)
+    return _sort_key(value)
+
+
+def _sort_key(value: Any) -> Any:
+    kind = type(value)
     if kind is str:
         return (2, utf16(value))
     if kind in _NUMBERS:
         return (0, _number_key(value))
-    rt.charge(1)
     rank = _SET_RANK if isinstance(value, SetValue) else _RANKS[kind]
     match value:
         case list():
-            return (rank, tuple(sort_key(rt, item) for item in value))
+            return (rank, tuple(_sort_key(item) for item in value))
         case dict():
-            return (rank, tuple((utf16(key), sort_key(rt, value[key])) for key in sorted(value)))
+            return (rank, tuple((utf16(key), _sort_key(value[key])) for key in sorted(value)))
         case bytes() | Time() | Date() | bool():
             return (rank, value)
         case Id():

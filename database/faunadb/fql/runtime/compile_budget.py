@@ -57,3 +57,6 @@ class _CheckedCompiler:
 
     def check(self, text: str) -> None:
         check_compilable(text, self._budget)
+
+    def check_time(self) -> None:
+        check_compilable("", self._budget)

@@ -9,13 +9,15 @@ reads it.
 """
 
 import base64
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.arithmetic import display_double
+from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.documents import as_object, collection_name, read_whole
 from faunadb.fql.runtime.errors import too_large
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
     STRING_UNITS_MAX,
     BoundMethod,
@@ -35,6 +37,8 @@ from faunadb.model.doubles import java_double
 from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 
+_COPIED_CHARS_PER_STEP = 256  # Each level of nesting copies the text of the levels inside it.
+
 
 def utf16_length(text: str) -> int:
     """Return the length of `text` in UTF-16 code units."""
@@ -43,8 +47,23 @@ def utf16_length(text: str) -> int:
     return len(text) + sum(char > "\uffff" for char in text)
 
 
-def checked_string(rt: Runtime, text: str) -> str:
-    """Charge for a newly built string and return it with adjacent surrogate halves combined.
+def charge_string(rt: Runtime, length: int) -> None:
+    """Charge for a string of `length` characters before it is built, or raise `value_too_large`."""
+    if length > STRING_UNITS_MAX:
+        raise too_large(f"string size {length} exceeds limit {STRING_UNITS_MAX}")
+    rt.charge(length // STEP_BYTES)
+
+
+def joined(rt: Runtime, separator: str, parts: Sequence[str]) -> str:
+    """Charge for joining `parts` and return the result, or raise `value_too_large`."""
+    length = sum(map(len, parts))
+    if length > STEP_BYTES:
+        charge_string(rt, length)
+    return checked_string(separator.join(parts))
+
+
+def checked_string(text: str) -> str:
+    """Return a newly built string with adjacent surrogate halves combined.
 
     Raises `value_too_large` if it is longer than `STRING_UNITS_MAX` UTF-16 code units.
     """
@@ -53,11 +72,8 @@ def checked_string(rt: Runtime, text: str) -> str:
             text.encode()
         except UnicodeEncodeError:
             text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
-    length = len(text)
-    if length > 64:
-        rt.charge(length >> 6)
-        if length > STRING_UNITS_MAX // 2 and utf16_length(text) > STRING_UNITS_MAX:
-            raise too_large(f"string size {utf16_length(text)} exceeds limit {STRING_UNITS_MAX}")
+    if len(text) > STRING_UNITS_MAX // 2 and utf16_length(text) > STRING_UNITS_MAX:
+        raise too_large(f"string size {utf16_length(text)} exceeds limit {STRING_UNITS_MAX}")
     return text
 
 
@@ -67,20 +83,26 @@ def display(rt: Runtime, value: Any) -> str:
     if kind is str:
         return str(value)
     write = _DISPLAY.get(kind)
-    if write is not None:
-        return write(value)
-    return debug(rt, value)
+    if write is None:
+        return debug(rt, value)
+    if kind is bytes:
+        charge_value(rt, value)
+    return write(value)
 
 
 def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
     """Return the debug form of `value`. If `nested`, documents are identified but not read."""
-    rt.charge(1)
+    charge_value(rt, value)
+    return _debug(rt, value, nested=nested)
+
+
+def _debug(rt: Runtime, value: Any, *, nested: bool) -> str:
     write = _DEBUG.get(type(value))
     if write is not None:
         return write(value)
     match value:
         case list():
-            text = f"[{', '.join(debug(rt, item, nested=nested) for item in value)}]"
+            text = f"[{', '.join(_debug(rt, item, nested=nested) for item in value)}]"
         case dict():
             text = _object(rt, value, nested=nested)
         case Doc():
@@ -89,13 +111,14 @@ def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
             return "[set]"
         case _:
             raise AssertionError(f"cannot format a value of type {type(value).__name__}")
-    return checked_string(rt, text)
+    rt.charge(len(text) // _COPIED_CHARS_PER_STEP)
+    return checked_string(text)
 
 
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:
     if not value:
         return "{}"
-    parts = [f"{format_key(key)}: {debug(rt, item, nested=nested)}" for key, item in value.items()]
+    parts = [f"{format_key(key)}: {_debug(rt, item, nested=nested)}" for key, item in value.items()]
     return f"{{ {', '.join(parts)} }}"
 
 
@@ -109,7 +132,7 @@ def _document(rt: Runtime, doc: Doc, *, nested: bool) -> str:
         fields = as_object(rt, doc, document)
     except QueryError as error:  # A failing computed field must not make logging fail.
         return f"[error: {error.message}]"
-    return _object(rt, fields, nested=True)
+    return debug(rt, fields, nested=True)
 
 
 def _base64(value: bytes) -> str:

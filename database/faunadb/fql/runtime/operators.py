@@ -21,16 +21,14 @@ from faunadb.fql.runtime.arithmetic import (
     to_long,
 )
 from faunadb.fql.runtime.comparison import compare, equal
-from faunadb.fql.runtime.display import checked_string, display, type_name
+from faunadb.fql.runtime.display import display, joined, type_name
 from faunadb.fql.runtime.errors import (
     expected_argument,
     invalid_argument,
     query_error,
-    too_large,
     unknown_function,
 )
 from faunadb.fql.runtime.state import (
-    STRING_UNITS_MAX,
     BoundMethod,
     Collection,
     Cursor,
@@ -50,16 +48,9 @@ from faunadb.model.values import LONG_MIN, Date, Long, Time, TransactionTime, Uu
 Operator = Callable[[Runtime, Any, Any], Any]
 
 
-def concatenate(rt: Runtime, left: str, right: str) -> str:
-    """Concatenate two strings, or raise `value_too_large`."""
-    if len(left) + len(right) > STRING_UNITS_MAX:
-        raise too_large(f"string size {len(left) + len(right)} exceeds limit {STRING_UNITS_MAX}")
-    return checked_string(rt, left + right)
-
-
 def add(rt: Runtime, left: Any, right: Any) -> Any:
     if type(left) is str:
-        return concatenate(rt, left, right if type(right) is str else display(rt, right))
+        return joined(rt, "", (left, right if type(right) is str else display(rt, right)))
     if type(left) not in NUMBERS:
         raise unknown_function("+", type_name(left))
     if type(right) not in NUMBERS:

@@ -19,7 +19,9 @@ run-time checks, which depend on how a parameter's type is written:
 
 `$doc` and `$coll` stand for the document type and the name of the receiver's collection.
 
-A call checks the number of arguments first, then each argument from left to right.
+A call checks the number of arguments first, then each argument from left to right. It is charged in
+advance for one pass over its receiver and each argument that is declared as a string, bytes or an
+array. An implementation charges only for more: nested values, a larger result or slow elements.
 
 Note: an implementation receives converted arguments. For example, an ID arrives as an `int`, and so
 does an integral Double that is passed as an Int.
@@ -33,6 +35,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, STEP_BYTES
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import arity_text, expected_argument, query_error, wrong_arity
 from faunadb.fql.runtime.state import (
@@ -113,7 +116,7 @@ def coerce_id(value: Any) -> Any:
 def parse_decimal(text: str) -> int | None:
     """Parse a signed 64-bit decimal integer without whitespace, or return None."""
     digits = text[1:] if text[:1] in ("+", "-") else text
-    if not digits.isdecimal() or not digits.isascii() or len(digits) > 30:
+    if len(digits) > 30 or not digits.isdecimal() or not digits.isascii():
         return None
     value = int(text)
     return value if LONG_MIN <= value <= LONG_MAX else None
@@ -246,27 +249,58 @@ def _static_type(signature: str) -> str:
 # ---------------------------------------------------------------- functions
 
 
-class Method:
-    """A built-in function, called with its receiver and its evaluated arguments."""
+_LENGTH_PER_STEP: dict[type, int] = {
+    str: STEP_BYTES,
+    bytes: STEP_BYTES,
+    list: COPIED_ELEMENTS_PER_STEP,
+}
+_TYPES_WITH_LENGTH = frozenset({"String", "Bytes", "Array"})
 
-    __slots__ = ("_coerce_single", "_only", "effect", "implementation", "name", "overloads")
+
+class Method:
+    """A built-in function, called with its receiver and its evaluated arguments.
+
+    With `scans_receiver`, a call is charged for the length of the receiver.
+    """
+
+    __slots__ = (
+        "_coerce_single", "_only", "_scans_arguments", "_scans_receiver", "effect",
+        "implementation", "name", "overloads",
+    )  # fmt: skip
 
     def __init__(
-        self, name: str, effect: int, overloads: tuple[Overload, ...], run: Implementation
+        self,
+        name: str,
+        effect: int,
+        overloads: tuple[Overload, ...],
+        run: Implementation,
+        *,
+        scans_receiver: bool,
     ) -> None:
         self.name = name
         self.effect = effect
         self.overloads = overloads
         self.implementation = run
+        self._scans_receiver = scans_receiver
+        self._scans_arguments = any(
+            parameter.type in _TYPES_WITH_LENGTH for o in overloads for parameter in o.parameters
+        )
         self._only = overloads[0] if len(overloads) == 1 and not overloads[0].variadic else None
         # The whole check of a function with one parameter that is not a callback.
         only = self._only
         self._coerce_single = only.coercers[0] if only and only.arities == (None,) else None
 
     def __call__(self, rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
-        rt.steps_left -= 1
-        if rt.steps_left < 0:
-            rt.charge(0)
+        steps = 1
+        if self._scans_receiver:
+            steps += len(this) // _LENGTH_PER_STEP[type(this)]
+        if self._scans_arguments:
+            for value in args:
+                if per_step := _LENGTH_PER_STEP.get(type(value)):
+                    steps += len(value) // per_step
+        rt.steps_left -= steps
+        if rt.steps_left < rt.checkpoint:
+            rt.check_budget()
         only = self._only
         if only is not None and len(only.coercers) == len(args):
             if self.effect > rt.effect_limit:
@@ -427,16 +461,25 @@ _SYSTEM_DOCUMENTS = {"Credential#": SystemCollection.CREDENTIAL}
 
 
 def method(
-    owner: str, name: str, *signatures: str, effect: int = PURE, hidden: bool = False
+    owner: str,
+    name: str,
+    *signatures: str,
+    effect: int = PURE,
+    hidden: bool = False,
+    partial: bool = False,
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a built-in function with one signature per overload.
 
-    `effect` is the strongest effect of the function itself, not counting its callbacks.
+    `effect` is the strongest effect of the function itself, not counting its callbacks. `partial`
+    marks a method that uses only a part of its receiver, and charges for that part itself.
     """
 
     def register(run: Function) -> Function:
         overloads = tuple(parse_signature(text) for text in signatures)
-        builtin = Method("apply" if name == "()" else name, effect, overloads, run)
+        scans = not partial and owner.endswith("#") and owner[:-1] in _TYPES_WITH_LENGTH
+        builtin = Method(
+            "apply" if name == "()" else name, effect, overloads, run, scans_receiver=scans
+        )
         if name == "()":
             CONSTRUCTORS[owner] = builtin
         elif owner == "":

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, Protocol, Self, TypeVar
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.budget import FRAMES_MAX, OverBudget
+from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.model.codec import PasswordCheck
@@ -215,10 +215,12 @@ class LambdaCode:
 
     `text` returns the source code to embed in a cursor. `site` is the call that received the lambda
     as an argument. Sets run their callbacks lazily, so errors are reported at `site` instead of at
-    the code that reads the set.
+    the code that reads the set. `steps` is the cost of one call.
     """
 
-    __slots__ = ("body", "captures", "lets", "parameters", "site", "source", "text", "variadic")
+    __slots__ = (
+        "body", "captures", "lets", "parameters", "site", "source", "steps", "text", "variadic",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -227,6 +229,7 @@ class LambdaCode:
         variadic: bool,
         captures: tuple[str, ...],
         lets: int,
+        steps: int,
         body: Code,
         text: Callable[[], str],
         source: str,
@@ -236,6 +239,7 @@ class LambdaCode:
         self.variadic = variadic
         self.captures = captures
         self.lets = (None,) * lets
+        self.steps = steps
         self.body = body
         self.text = text
         self.source = source
@@ -323,6 +327,7 @@ class SetValue:
         return count
 
     def reverse(self) -> "SetValue":
+        """Return the set in reverse order. `sets.reversed_set` also charges for it."""
         raise NotImplementedError
 
 
@@ -422,6 +427,9 @@ class Compiler(Protocol):
     def check(self, text: str) -> None:
         """Raise `OverBudget` if the caller may not parse the stored `text` itself."""
 
+    def check_time(self) -> None:
+        """Raise `OverBudget` if the caller is on the event loop and its time has run out."""
+
 
 @dataclass(slots=True, eq=False, repr=False)
 class Runtime:
@@ -434,6 +442,8 @@ class Runtime:
     context: Context
     compiler: Compiler
     steps_left: int
+    # `check_budget` is due when `steps_left` falls below this, which is never negative.
+    checkpoint: int = field(init=False)
     schema: Schema = field(init=False)  # Always `view.schema`.
     # The call that most recently wrote a definition. Schema errors are reported there.
     definition_site: tuple[str, tuple[int, int]] | None = None
@@ -483,6 +493,7 @@ class Runtime:
 
     def __post_init__(self) -> None:
         self.schema = self.view.schema
+        self.checkpoint = self.steps_left - CLOCK_STEPS if self.steps_left > CLOCK_STEPS else 0
         self.caller = self.context
         self.exact_stats = self.context.role in SERVER_ROLES
 
@@ -529,8 +540,15 @@ class Runtime:
     def charge(self, steps: int) -> None:
         """Deduct `steps` from the budget, and raise `OverBudget` if it runs out."""
         self.steps_left -= steps
+        if self.steps_left < self.checkpoint:
+            self.check_budget()
+
+    def check_budget(self) -> None:
+        """Raise `OverBudget` if the steps or the time have run out, and set the next checkpoint."""
         if self.steps_left < 0:
             raise OverBudget
+        self.compiler.check_time()
+        self.checkpoint = max(0, self.steps_left - CLOCK_STEPS)
 
     def charge_bytes_read(self) -> None:
         """Charge one step per 256 bytes read from the view, once `FREE_READ_BYTES` accumulate."""
@@ -547,9 +565,9 @@ class Runtime:
     def call(self, function: Lambda, args: Sequence[Any]) -> Any:
         """Call a lambda. The caller must have checked the number of arguments."""
         code = function.code
-        self.steps_left -= 1
-        if self.steps_left < 0:
-            raise OverBudget
+        self.steps_left -= code.steps
+        if self.steps_left < self.checkpoint:
+            self.check_budget()
         self.depth += 1
         if self.depth > FRAMES_MAX:
             raise QueryError(

@@ -10,8 +10,10 @@ Note: convert the patch of an `update` with `keep_nulls`, because its nulls remo
 from typing import Any
 
 from faunadb.errors import QueryError
+from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import query_error
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import Doc, Lambda, Runtime
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, replace_surrogates
 
@@ -45,34 +47,34 @@ def _not_storable_error(value: Any, path: Path) -> QueryError:
 
 def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = False) -> Any:
     """Return the stored form of `value`, or raise `invalid_type` with the offending path."""
+    if type(value) is not int and (type(value) is not str or len(value) > STEP_BYTES):
+        charge_value(rt, value)
+    return _stored(value, path, keep_nulls=keep_nulls)
+
+
+def _stored(value: Any, path: Path, *, keep_nulls: bool) -> Any:
     kind = type(value)
     if kind is str:
-        if len(value) > 64:
-            rt.charge(len(value) >> 6)
         return replace_surrogates(value)
     if kind in _SCALAR_TYPES:
         return value
     if kind is Long:
         return int(value)
     if kind is dict:
-        rt.charge(1 + (len(value) >> 2))
         fields = {}
         for key, item in value.items():
             name, kind = key if key.isascii() else replace_surrogates(key), type(item)
-            if kind in _UNCHANGED_TYPES or (kind is str and len(item) <= 64 and item.isascii()):
+            if kind in _UNCHANGED_TYPES or (kind is str and item.isascii()):
                 fields[name] = item
             elif keep_nulls or item is not None:
-                fields[name] = to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
+                fields[name] = _stored(item, (*path, key), keep_nulls=keep_nulls)
         return fields
     if kind is list:
-        rt.charge(1 + (len(value) >> 2))
         items = value.copy()
         for index, item in enumerate(value):
             kind = type(item)
-            if not (
-                kind in _UNCHANGED_TYPES or (kind is str and len(item) <= 64 and item.isascii())
-            ):
-                items[index] = to_stored(rt, item, (*path, index), keep_nulls=keep_nulls)
+            if not (kind in _UNCHANGED_TYPES or (kind is str and item.isascii())):
+                items[index] = _stored(item, (*path, index), keep_nulls=keep_nulls)
         return items
     if kind is Doc and value.name is None:
         return Ref(value.coll, value.id)

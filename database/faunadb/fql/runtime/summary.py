@@ -7,7 +7,7 @@ Note: callers without a privileged built-in role must not see the source code or
 stored functions. Pass `include_stored=False` for them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.state import LogLine
@@ -26,10 +26,16 @@ from faunadb.model.values import replace_surrogates
 QUERY = "*query*"
 DECODED = "*decoded_set*"
 """The source name of code decoded from a cursor. Its original query text is not available."""
+CheckTime = Callable[[], None] | None  # See `Budget.check_time`.
 
 
 def summarize_error(
-    error: QueryError, text: str, schema: Schema, *, include_stored: bool = True
+    error: QueryError,
+    text: str,
+    schema: Schema,
+    *,
+    include_stored: bool = True,
+    check_time: CheckTime = None,
 ) -> str:
     """Return the summary of a failed query: the error, its stack trace and the log.
 
@@ -41,19 +47,26 @@ def summarize_error(
         for site in ((error.source, error.span), *error.frames)
         if site[0] == QUERY or (include_stored and site[0] != DECODED)
     ]
-    locations = [Frame(_source(name, text, schema), span) for name, span in sites]
+    locations = [Frame(_source(name, text, schema, check_time), span) for name, span in sites]
     location, *frames = locations or [Frame(SourceText(None), (0, 0))]
     error.span = location.span
     null = None
     if error.null is not None and (include_stored or error.null[0] == QUERY):
-        null = Frame(_source(error.null[0], text, schema), error.null[1])
+        null = Frame(_source(error.null[0], text, schema, check_time), error.null[1])
     rendered = summary(error, location.source, (), frames, null)
-    logged = summarize_log(error.log, text, schema, include_stored=include_stored)
+    logged = summarize_log(
+        error.log, text, schema, include_stored=include_stored, check_time=check_time
+    )
     return replace_surrogates(f"{rendered}\n\n{logged}" if logged else rendered)
 
 
 def summarize_log(
-    log: Sequence[LogLine], text: str, schema: Schema, *, include_stored: bool = True
+    log: Sequence[LogLine],
+    text: str,
+    schema: Schema,
+    *,
+    include_stored: bool = True,
+    check_time: CheckTime = None,
 ) -> str:
     """Format the log of the query `text`. `include_stored` adds the lines of stored code."""
     if not log:
@@ -62,7 +75,7 @@ def summarize_log(
     for line in log:
         if line.source != QUERY and not include_stored:
             continue
-        source = _source(line.source, text, schema)
+        source = _source(line.source, text, schema, check_time)
         if line.long and chars <= RENDERED_CHARS_MAX:
             entries.append(
                 render_diagnostic(Diagnostic(line.text, line.span), source, line.severity)
@@ -73,12 +86,12 @@ def summarize_log(
     return replace_surrogates("\n\n".join(entries))
 
 
-def _source(name: str, text: str, schema: Schema) -> SourceText:
+def _source(name: str, text: str, schema: Schema, check_time: CheckTime) -> SourceText:
     """Return the source called `name`. Role predicates have no text, so they are never shown."""
     if name == QUERY:
-        return SourceText(text)
+        return SourceText(text, QUERY, check_time)
     kind, *names = name.strip("*").split(":")
-    return SourceText(_stored_text(kind, names, schema), name)
+    return SourceText(_stored_text(kind, names, schema), name, check_time)
 
 
 def _stored_text(kind: str, names: list[str], schema: Schema) -> str | None:

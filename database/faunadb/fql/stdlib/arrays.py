@@ -10,7 +10,12 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from faunadb.fql.executor.sets import ArraySet, distinct, ordered
-from faunadb.fql.runtime.budget import FORECAST_ELEMENTS, FORECAST_MARGIN, OverBudget
+from faunadb.fql.runtime.budget import (
+    COPIED_ELEMENTS_PER_STEP,
+    FORECAST_ELEMENTS,
+    FORECAST_MARGIN,
+    OverBudget,
+)
 from faunadb.fql.runtime.calls import call_value, predicate_result
 from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import debug, type_name
@@ -42,11 +47,11 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
     """Return the integers from `from` up to but not including `until`, at most 16,000 of them."""
     if until - start > ELEMENTS_MAX:
         raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
-    rt.charge(max(0, until - start) >> 4)
+    rt.charge(max(0, until - start) // COPIED_ELEMENTS_PER_STEP)
     return list(range(start, until))
 
 
-@method("Array#", "at", "(index: Int) => A")
+@method("Array#", "at", "(index: Int) => A", partial=True)
 def at(rt: Runtime, this: Items, index: int) -> Any:
     """Return the element at the zero-based `index`, or fail if it is out of bounds."""
     if not 0 <= index < len(this):
@@ -87,28 +92,30 @@ def every(rt: Runtime, this: Items, predicate: Any) -> bool:
     return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
-def _charge_array(rt: Runtime, items: Items) -> Items:
-    """Charge for a newly built array and return it."""
-    rt.charge(len(items) >> 4)
-    return items
+def _part(rt: Runtime, items: Items, start: int, until: int) -> Items:
+    """Charge for copying the elements from `start` up to `until`, and return them."""
+    start = max(0, start)
+    until = max(start, min(until, len(items)))
+    rt.charge((until - start) // COPIED_ELEMENTS_PER_STEP)
+    return items[start:until]
 
 
 @method("Array#", "append", "(element: B) => Array<A | B>")
 def append(rt: Runtime, this: Items, element: Any) -> Items:
     """Return a new array with `element` added at the end."""
-    return _charge_array(rt, [*this, element])
+    return [*this, element]
 
 
 @method("Array#", "prepend", "(element: B) => Array<A | B>")
 def prepend(rt: Runtime, this: Items, element: Any) -> Items:
     """Return a new array with `element` added at the start."""
-    return _charge_array(rt, [element, *this])
+    return [element, *this]
 
 
 @method("Array#", "concat", "(other: Array<B>) => Array<A | B>")
 def concat(rt: Runtime, this: Items, other: Items) -> Items:
     """Return a new array with the elements of this array followed by those of `other`."""
-    return _charge_array(rt, [*this, *other])
+    return [*this, *other]
 
 
 @method("Array#", "distinct", "() => Array<A>")
@@ -117,16 +124,16 @@ def distinct_(rt: Runtime, this: Items) -> Items:
     return distinct(rt, this)
 
 
-@method("Array#", "drop", "(amount: Int) => Array<A>")
+@method("Array#", "drop", "(amount: Int) => Array<A>", partial=True)
 def drop(rt: Runtime, this: Items, amount: int) -> Items:
     """Return the array without its first `amount` elements."""
-    return _charge_array(rt, this[max(0, amount) :])
+    return _part(rt, this, amount, len(this))
 
 
-@method("Array#", "take", "(limit: Int) => Array<A>")
+@method("Array#", "take", "(limit: Int) => Array<A>", partial=True)
 def take(rt: Runtime, this: Items, limit: int) -> Items:
     """Return the first `limit` elements."""
-    return _charge_array(rt, this[: max(0, limit)])
+    return _part(rt, this, 0, limit)
 
 
 @method("Array#", "entries", "() => Array<[Number, A]>")
@@ -148,13 +155,13 @@ def where(rt: Runtime, this: Items, predicate: Any) -> Items:
     return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
-@method("Array#", "first", "() => A | Null")
+@method("Array#", "first", "() => A | Null", partial=True)
 def first(rt: Runtime, this: Items) -> Any:
     """Return the first element, or null if the array is empty."""
     return this[0] if this else None
 
 
-@method("Array#", "last", "() => A | Null")
+@method("Array#", "last", "() => A | Null", partial=True)
 def last(rt: Runtime, this: Items) -> Any:
     """Return the last element, or null if the array is empty."""
     return this[-1] if this else None
@@ -184,7 +191,7 @@ def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
     for item in arrays:
         if type(item) is not list:
             raise type_mismatch("Array<Any>", type_name(item))
-        rt.charge(1 + (len(item) >> 4))
+        rt.charge(1 + len(item) // COPIED_ELEMENTS_PER_STEP)
         flat.extend(item)
     return flat
 
@@ -311,13 +318,13 @@ def includes(rt: Runtime, this: Items, element: Any) -> bool:
     return index_of(rt, this, element) is not None
 
 
-@method("Array#", "isEmpty", "() => Boolean")
+@method("Array#", "isEmpty", "() => Boolean", partial=True)
 def is_empty(rt: Runtime, this: Items) -> bool:
     """Return whether the array has no elements."""
     return not this
 
 
-@method("Array#", "nonEmpty", "() => Boolean")
+@method("Array#", "nonEmpty", "() => Boolean", partial=True)
 def non_empty(rt: Runtime, this: Items) -> bool:
     """Return whether the array has at least one element."""
     return bool(this)
@@ -374,17 +381,22 @@ def reduce_right(rt: Runtime, this: Items, reducer: Any) -> Any:
 @method("Array#", "reverse", "() => Array<A>")
 def reverse(rt: Runtime, this: Items) -> Items:
     """Return the elements in reverse order."""
-    return _charge_array(rt, this[::-1])
+    return this[::-1]
 
 
-@method("Array#", "slice", "(from: Int) => Array<A>", "(from: Int, until: Int) => Array<A>")
+@method(
+    "Array#",
+    "slice",
+    "(from: Int) => Array<A>",
+    "(from: Int, until: Int) => Array<A>",
+    partial=True,
+)
 def slice_(rt: Runtime, this: Items, start: int, until: int | None = None) -> Items:
     """Return the elements from index `from` up to but not including `until`, or to the end."""
-    start = max(0, start)
-    return _charge_array(rt, this[start:] if until is None else this[start : max(start, until)])
+    return _part(rt, this, start, len(this) if until is None else until)
 
 
-@method("Array#", "toSet", "() => Set<A>")
+@method("Array#", "toSet", "() => Set<A>", partial=True)
 def to_set(rt: Runtime, this: Items) -> ArraySet:
     """Return a set with the same elements in the same order."""
     return ArraySet(this)

@@ -11,7 +11,7 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.runtime.display import checked_string, debug, display, type_name
+from faunadb.fql.runtime.display import checked_string, debug, display, joined, type_name
 from faunadb.fql.runtime.documents import (
     SYSTEM_BY_NAME,
     as_object,
@@ -21,6 +21,7 @@ from faunadb.fql.runtime.documents import (
 )
 from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id, getter, method
+from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
     OBSERVATION,
     READ,
@@ -48,7 +49,7 @@ def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
     if document is None:
         text = missing_document_error(rt, value, "").message
         raise invalid_argument(name, text[:1].lower() + text[1:])
-    return as_object(rt, value, document)
+    return _object_fields(rt, as_object(rt, value, document))
 
 
 @method("Object", "keys", "(object: Object) => Array<String>", effect=READ)
@@ -66,7 +67,9 @@ def values(rt: Runtime, this: Any, value: Any) -> list[Any]:
 @method("Object", "entries", "(object: Object) => Array<[String, A]>", effect=READ)
 def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
     """Return a `[name, value]` pair for each field of an object or document."""
-    return [[key, item] for key, item in _object_fields(rt, value).items()]
+    fields = _object_fields(rt, value)
+    rt.charge(len(fields))
+    return [[key, item] for key, item in fields.items()]
 
 
 @method("Object", "fromEntries", "(entries: Array<[String, A]>) => { *: A }")
@@ -105,7 +108,8 @@ def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Fields:
 _ABSENT = object()
 
 
-def _follow_path(value: Any, path: list[Any]) -> Any:
+def _follow_path(rt: Runtime, value: Any, path: list[Any]) -> Any:
+    charge_value(rt, path)
     for part in path:
         if type(part) is not str:
             raise invalid_argument("path", "expected an array of strings")
@@ -118,14 +122,14 @@ def _follow_path(value: Any, path: list[Any]) -> Any:
 @method("Object", "select", "(object: Struct, path: Array<String>) => Any")
 def select(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> Any:
     """Return the value at a path of field names in nested objects, or null if it is absent."""
-    found = _follow_path(value, path)
+    found = _follow_path(rt, value, path)
     return None if found is _ABSENT else found
 
 
 @method("Object", "hasPath", "(object: Struct, path: Array<String>) => Boolean")
 def has_path(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> bool:
     """Return whether a path of field names exists in nested objects."""
-    return _follow_path(value, path) is not _ABSENT
+    return _follow_path(rt, value, path) is not _ABSENT
 
 
 @method("Object", "toString", "(object: Any) => String")
@@ -150,7 +154,6 @@ def make_id(rt: Runtime, this: Any, value: Any) -> Id:
 @method("Bytes", "fromBase64", "(encoded: String) => Bytes")
 def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
     """Decode a Base64 string into Bytes."""
-    rt.charge(len(encoded) >> 6)
     try:
         return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
     except (binascii.Error, ValueError):
@@ -178,7 +181,7 @@ def uuid_to_string(rt: Runtime, this: Any) -> str:
 @method("Bytes#", "toString", "() => String")
 def bytes_to_string(rt: Runtime, this: bytes) -> str:
     """Return the bytes encoded as a Base64 string, like `toBase64()`."""
-    return display(rt, this)
+    return to_base64(rt, this)
 
 
 @method("SetCursor#", "toString", "() => String")
@@ -219,16 +222,14 @@ def abort(rt: Runtime, this: Any, value: Any) -> Any:
 @method("", "dbg", "(value: A) => A")
 def dbg(rt: Runtime, this: Any, value: Any) -> Any:
     """Add `value` and its source location to the query summary, and return `value`."""
-    _append_log(rt, checked_string(rt, debug(rt, value)), long=True)
+    _append_log(rt, checked_string(debug(rt, value)), long=True)
     return value
 
 
 @method("", "log", "(args: ...Any) => Null")
 def log(rt: Runtime, this: Any, *args: Any) -> None:
     """Add a line with the arguments, separated by spaces, to the query summary."""
-    _append_log(
-        rt, checked_string(rt, " ".join([display(rt, value) for value in args])), long=False
-    )
+    _append_log(rt, joined(rt, " ", [display(rt, value) for value in args]), long=False)
 
 
 LOG_LINES_MAX = 10_000

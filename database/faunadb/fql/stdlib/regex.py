@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 from faunadb.cache import memoized
 from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
-from faunadb.fql.runtime.display import checked_string
+from faunadb.fql.runtime.display import joined
 from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds, too_large
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
@@ -153,9 +153,11 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
                 raise too_large(f"string size {size} exceeds limit {STRING_UNITS_MAX}")
         parts.append(part)
         size += len(part)
+        if size > STRING_UNITS_MAX:
+            break  # `joined` reports it.
         text = text[found.end() :]
         amount = None if amount is None else amount - 1
-    return checked_string(rt, "".join([*parts, text]))
+    return joined(rt, "", [*parts, text])
 
 
 @method("String#", "splitRegex", "(regex: String) => Array<String>")

@@ -33,7 +33,9 @@ from faunadb.fql.executor.sets import (
     head,
     iterate,
     page,
+    parts_of,
     read_all,
+    reversed_set,
 )
 from faunadb.fql.runtime.authorization import past_of
 from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
@@ -104,10 +106,8 @@ def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
     """Raise `permission_denied` as an index lookup would, because a cursor grants no access."""
     if type(source) is IndexSet:
         authorize_list(rt, source.coll)
-    for part in ("source", "first", "second"):
-        inner = getattr(source, part, None)
-        if isinstance(inner, SetValue):
-            _check_index_privileges(rt, inner)
+    for part in parts_of(source).values():
+        _check_index_privileges(rt, part)
 
 
 def _checked_page_size(size: int) -> int:
@@ -200,7 +200,7 @@ def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
 @method("Set#", "reverse", "() => Set<A>")
 def reverse(rt: Runtime, this: SetValue) -> SetValue:
     """Return the set in reverse order."""
-    return this.reverse()
+    return reversed_set(rt, this)
 
 
 @method("Set#", "concat", "(other: Set<B>) => Set<A | B>")
@@ -236,7 +236,7 @@ def first(rt: Runtime, this: SetValue) -> Any:
 @method("Set#", "last", "() => A | Null", effect=READ)
 def last(rt: Runtime, this: SetValue) -> Any:
     """Return the last element, or null if the set is empty."""
-    return next(iterate(rt, head(this.reverse(), 1)), None)
+    return next(iterate(rt, head(reversed_set(rt, this), 1)), None)
 
 
 @method("Set#", "isEmpty", "() => Boolean", effect=READ)
@@ -323,7 +323,7 @@ def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[
 @method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold_right(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
     """Reduce the elements from last to first to one value, starting from `seed`."""
-    return fold(rt, this.reverse(), seed, reducer)
+    return fold(rt, reversed_set(rt, this), seed, reducer)
 
 
 @method("Set#", "reduce", "(reducer: (A, A) => A) => A | Null", effect=READ)
@@ -341,7 +341,7 @@ def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
 @method("Set#", "reduceRight", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce_right(rt: Runtime, this: SetValue, reducer: Any) -> Any:
     """Reduce the elements from last to first to one value, or return null if there are none."""
-    return reduce(rt, this.reverse(), reducer)
+    return reduce(rt, reversed_set(rt, this), reducer)
 
 
 @method("Set#", "aggregate", "(seed: A, combiner: (A, A) => A) => A", effect=READ)

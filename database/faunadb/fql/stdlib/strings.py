@@ -11,20 +11,12 @@ from typing import Any
 
 from faunadb.fql.runtime.arithmetic import parse_integer, parse_number
 from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
-from faunadb.fql.runtime.display import checked_string, utf16_length
+from faunadb.fql.runtime.display import charge_string, checked_string, utf16_length
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds, too_large
-from faunadb.fql.runtime.operators import concatenate
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.model.doubles import parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
-
-
-def _charge_scan(rt: Runtime, text: str) -> None:
-    """Charge for one scan of `text`."""
-    if len(text) > 64:
-        rt.charge(len(text) >> 6)
-
 
 # `executor.member_access.get_index` implements indexing.
 declare("String#", "[]", "(index: Int) => String", "Return the character at `index`, like `at()`.")
@@ -36,7 +28,7 @@ def length(rt: Runtime, this: str) -> int:
     return len(this)
 
 
-@method("String#", "at", "(index: Int) => String")
+@method("String#", "at", "(index: Int) => String", partial=True)
 def at(rt: Runtime, this: str, index: int) -> str:
     """Return the character at the zero-based `index`, or fail if it is out of bounds."""
     if not 0 <= index < len(this):
@@ -47,16 +39,16 @@ def at(rt: Runtime, this: str, index: int) -> str:
 @method("String#", "concat", "(other: String) => String")
 def concat(rt: Runtime, this: str, other: str) -> str:
     """Return this string followed by `other`."""
-    return concatenate(rt, this, other)
+    return checked_string(this + other)
 
 
-@method("String#", "endsWith", "(suffix: String) => Boolean")
+@method("String#", "endsWith", "(suffix: String) => Boolean", partial=True)
 def ends_with(rt: Runtime, this: str, suffix: str) -> bool:
     """Return whether the string ends with `suffix`."""
     return this.endswith(suffix)
 
 
-@method("String#", "startsWith", "(prefix: String) => Boolean")
+@method("String#", "startsWith", "(prefix: String) => Boolean", partial=True)
 def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
     """Return whether the string starts with `prefix`."""
     return this.startswith(prefix)
@@ -65,7 +57,6 @@ def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
 @method("String#", "includes", "(pattern: String) => Boolean")
 def includes(rt: Runtime, this: str, pattern: str) -> bool:
     """Return whether the string contains `pattern`."""
-    _charge_scan(rt, this)
     return pattern in this
 
 
@@ -77,7 +68,6 @@ def includes(rt: Runtime, this: str, pattern: str) -> bool:
 )
 def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> int | None:
     """Return the index of the first occurrence of `pattern` at or after `start`, or null."""
-    _charge_scan(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
     position = this.find(pattern, start or 0)
@@ -92,7 +82,6 @@ def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> 
 )
 def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) -> int | None:
     """Return the index of the last occurrence of `pattern` at or before `end`, or null."""
-    _charge_scan(rt, this)
     if end is not None and not 0 <= end < len(this):
         raise out_of_bounds(end, len(this))
     searched = this if end is None else this[: end + len(pattern)]
@@ -105,7 +94,7 @@ def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     """Return the string with `other` inserted at `index`."""
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
-    return checked_string(rt, this[:index] + other + this[index:])
+    return checked_string(this[:index] + other + this[index:])
 
 
 @method(
@@ -118,48 +107,41 @@ def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int 
     """Replace the first occurrence of `pattern`, or the first `amount` occurrences."""
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
-    _charge_scan(rt, this)
     if not pattern:  # An empty pattern matches at the start every time.
-        _check_result_size(rt, len(this), len(replacement), amount)
-        return checked_string(rt, replacement * amount + this)
-    _check_result_size(rt, len(this), len(replacement), min(amount, this.count(pattern)))
-    return checked_string(rt, this.replace(pattern, replacement, amount))
+        charge_string(rt, len(replacement) * amount)
+        return checked_string(replacement * amount + this)
+    charge_string(rt, len(replacement) * min(amount, this.count(pattern)))
+    return checked_string(this.replace(pattern, replacement, amount))
 
 
 @method("String#", "replaceAll", "(pattern: String, replacement: String) => String")
 def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
     """Replace every occurrence of `pattern`."""
-    _charge_scan(rt, this)
     if not pattern:
         if not replacement:
             raise invalid_argument("pattern", "must not be empty")
         raise too_large(f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}")
-    _check_result_size(rt, len(this), len(replacement), this.count(pattern))
-    return checked_string(rt, this.replace(pattern, replacement))
+    charge_string(rt, len(replacement) * this.count(pattern))
+    return checked_string(this.replace(pattern, replacement))
 
 
-def _check_result_size(rt: Runtime, length: int, part: int, times: int) -> None:
-    """Charge for inserting `part` characters `times` times, or raise `value_too_large`."""
-    if part * times > STRING_UNITS_MAX:
-        raise too_large(f"string size {part * times} exceeds limit {STRING_UNITS_MAX}")
-    rt.charge((length + part * times) >> 6)
-
-
-@method("String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String")
+@method(
+    "String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String", partial=True
+)
 def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
     """Return the characters from index `start` up to but not including `end`, or to the end."""
     start = max(0, start)
-    return this[start:] if end is None else this[start : max(start, end)]
+    end = len(this) if end is None else min(len(this), max(start, end))
+    charge_string(rt, max(0, end - start))
+    return this[start:end]
 
 
 @method("String#", "split", "(separator: String) => Array<String>")
 def split(rt: Runtime, this: str, separator: str) -> list[str]:
     """Split the string at each occurrence of `separator`."""
-    _charge_scan(rt, this)
     if separator:
-        parts = this.split(separator)
-        rt.charge(len(parts))
-        return parts
+        rt.charge(1 + this.count(separator))
+        return this.split(separator)
     rt.charge(len(this))
     if utf16_length(this) == 1:
         return [this, ""]
@@ -183,13 +165,13 @@ def split_at(rt: Runtime, this: str, index: int) -> list[str]:
 @method("String#", "toLowerCase", "() => String")
 def to_lower_case(rt: Runtime, this: str) -> str:
     """Return the string in lowercase."""
-    return checked_string(rt, this.lower())
+    return checked_string(this.lower())
 
 
 @method("String#", "toUpperCase", "() => String")
 def to_upper_case(rt: Runtime, this: str) -> str:
     """Return the string in uppercase."""
-    return checked_string(rt, this.upper())
+    return checked_string(this.upper())
 
 
 MARKS_ON_LOOP_MAX = 1000
@@ -207,16 +189,15 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
 
     The formats are "NFKCCaseFold" (the default), "NFC", "NFD", "NFKC" and "NFKD".
     """
-    _charge_scan(rt, this)
-    if len(this) > MARKS_ON_LOOP_MAX and not this.isascii():
-        rt.charge(STEPS_OFF_LOOP)  # Many combining marks take quadratic time.
+    if not this.isascii():  # A character can become 18, and many marks take quadratic time.
+        rt.charge(STEPS_OFF_LOOP if len(this) > MARKS_ON_LOOP_MAX else len(this) >> 2)
     match form:
         case "NFKCCaseFold":
             if this.isascii():
                 return this.lower()
-            return checked_string(rt, _nfkc_casefold(this))
+            return checked_string(_nfkc_casefold(this))
         case "NFC" | "NFD" | "NFKC" | "NFKD":
-            return checked_string(rt, unicodedata.normalize(form, this))
+            return checked_string(unicodedata.normalize(form, this))
     raise invalid_argument(
         "format", "expected a casefold format (one of NFKCCaseFold, NFC, NFD, NFKC, or NFKD)"
     )
@@ -258,18 +239,16 @@ def parse_long(rt: Runtime, this: str, radix: int = 10) -> int | None:
 @method("String#", "parseDouble", "() => Number | Null")
 def parse_double_(rt: Runtime, this: str) -> float | None:
     """Parse the string as a Double, or return null."""
-    _charge_scan(rt, this)
     return parse_double(this)
 
 
 @method("String#", "parseNumber", "() => Number | Null")
 def parse_number_(rt: Runtime, this: str) -> Any:
     """Parse the string as an Int, a Long or a Double, whichever fits first, or return null."""
-    _charge_scan(rt, this)
     return parse_number(this)
 
 
-@method("String#", "toString", "() => String")
+@method("String#", "toString", "() => String", partial=True)
 def to_string(rt: Runtime, this: str) -> str:
     """Return the string itself."""
     return this

@@ -15,7 +15,7 @@ then moved back.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
 
 import msgspec
@@ -32,11 +32,13 @@ RENDERED_CHARS_MAX = 64 * 1024
 class SourceText(msgspec.Struct, frozen=True, gc=False):
     """Source text and its name, such as `*query*`, `*udf:Name*` or `main.fsl`.
 
-    If `text` is None, errors show `<no source>` instead of an excerpt.
+    If `text` is None, errors show `<no source>` instead of an excerpt. Locating a span takes time
+    in proportion to the text, so `check_time` is called each time. It may raise to stop rendering.
     """
 
     text: str | None
     name: str = "*query*"
+    check_time: Callable[[], None] | None = None
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
@@ -160,15 +162,22 @@ def _render_section(
     lines = [f"{severity}: {message}".rstrip()] if severity else []
     if source.text is None:
         return "\n".join([*lines, "at <no source>"])
+    _check_time(source)
     block, line, column = excerpt(source.text, span, annotation, mark)
     if parent != (source.name, line):
         lines.append(f"at {source.name}:{line}:{column}")
     return "\n".join([*lines, block])
 
 
+def _check_time(source: SourceText) -> None:
+    if source.check_time is not None:
+        source.check_time()
+
+
 def _line_number(source: SourceText, span: Span) -> int:
     if source.text is None:
         return 0
+    _check_time(source)
     text, start, _ = _trim_source(source.text, span)
     return text.count("\n", 0, start) + 1
 

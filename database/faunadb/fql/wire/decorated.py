@@ -14,6 +14,7 @@ Note: doubles are formatted as in Java (`1.0E10`), both here and in the tagged f
 """
 
 import base64
+import io
 import math
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -85,7 +86,7 @@ def decorate(value: Result, indent: str = "") -> Iterator[str | None]:
                 parts.append(("after: ", value.after))
             yield from _block("{", parts, "}", indent)
         case str() if "\n" in value:
-            yield _heredoc(value, indent)
+            yield from _heredoc(value, indent)
         case TransactionTime():
             yield 'Time("'
             yield None
@@ -106,16 +107,17 @@ def _block(begin: str, parts: list[tuple[str, Any]], end: str, indent: str) -> I
     yield f"\n{indent}{end}"
 
 
-def _heredoc(text: str, indent: str) -> str:
+def _heredoc(text: str, indent: str) -> Iterator[str]:
     delimiter = next(
         (delimiter for delimiter in _HEREDOC_DELIMITERS if delimiter not in text), None
     )
     if delimiter is None:
-        return quote(text)
-    lines = text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n")
-    return "\n".join(
-        [f"<<-{delimiter}", *(f"{indent}{_INDENT}{line}" for line in lines), indent + delimiter]
-    )
+        yield quote(text)
+        return
+    yield f"<<-{delimiter}"
+    for line in io.StringIO(text, newline=None):  # It also ends lines at "\r" and "\r\n".
+        yield f"\n{indent}{_INDENT}" + line.removesuffix("\n")
+    yield f"\n{indent}{delimiter}"
 
 
 def _key(name: str) -> str:

@@ -264,22 +264,29 @@ def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
 # ---------------------------------------------------------------- encoding
 
 _encoder = msgspec.json.Encoder()
+CheckText = Callable[[int, int], None] | None
 
 
-def encode_result(result: Result, form: Format) -> bytes:
+def encode_result(result: Result, form: Format, check_text: CheckText = None) -> bytes:
     """Encode a result tree as JSON, with `TIME_SENTINEL` in place of the transaction time.
 
-    Raises `value_too_large` if the tree is nested too deeply.
+    Raises `value_too_large` if the tree is nested too deeply. The evaluation has charged for the
+    size of the tree, but not for the indentation of the decorated format. `check_text` therefore
+    receives the number of pieces and bytes of that text as it grows, and may raise.
     """
     try:
         build_tree = _TREE_BUILDERS.get(form)
-        return _encode_decorated(result) if build_tree is None else _json(build_tree(result))
+        return (
+            _encode_decorated(result, check_text)
+            if build_tree is None
+            else _json(build_tree(result))
+        )
     except RecursionError:
         message = "Value too large: the result is nested too deeply."
         raise QueryError("value_too_large", message) from None
 
 
-def encode_error(error: QueryError, form: Format) -> bytes:
+def encode_error(error: QueryError, form: Format, check_text: CheckText = None) -> bytes:
     """Encode the `error` object of a response. An `abort` value is encoded like a result."""
     body: dict[str, Any] = {"code": error.code, "message": error.message}
     if error.constraint_failures:
@@ -288,7 +295,7 @@ def encode_error(error: QueryError, form: Format) -> bytes:
             for paths, message in error.constraint_failures
         ]
     if error.code == "abort":
-        body["abort"] = msgspec.Raw(encode_result(error.abort, form))
+        body["abort"] = msgspec.Raw(encode_result(error.abort, form, check_text))
     return _json(body)
 
 
@@ -491,7 +498,12 @@ _SIMPLE: dict[type, Callable[[Any], Any]] = {
 _TREE_BUILDERS = {Format.TAGGED: _tagged, Format.SIMPLE: _simple}
 
 
-def _encode_decorated(result: Result) -> bytes:
+def _encode_decorated(result: Result, check_text: CheckText) -> bytes:
     """Join the decorated pieces into one JSON string, with `TIME_SENTINEL` for each None."""
-    pieces = [TIME_SENTINEL if piece is None else _json(piece)[1:-1] for piece in decorate(result)]
+    pieces, size = [], 0
+    for piece in decorate(result):
+        pieces.append(TIME_SENTINEL if piece is None else _json(piece)[1:-1])
+        size += len(pieces[-1])
+        if check_text is not None:
+            check_text(len(pieces), size)
     return b'"' + b"".join(pieces) + b'"'

@@ -375,17 +375,28 @@ class QueryEngine:
                 budget,
                 prepared.arguments,
             )
-            data = encode_result(outcome.result, prepared.format)
+            data = encode_result(outcome.result, prepared.format, budget.check_text)
         except QueryError as error:
-            summary_text = summarize_error(error, text, schema, include_stored=sees_functions)
+            summary_text = summarize_error(
+                error, text, schema, include_stored=sees_functions, check_time=budget.check_time
+            )
             cost, stats = error.stats, None
             if cost is not None:
                 stats = Stats(
                     cost.compute_ops, cost.read_ops, 0, storage_bytes_read=cost.bytes_read
                 )
-            response = error_response(error, summary_text, prepared.format, schema.version, stats)
+            response = error_response(
+                error,
+                summary_text,
+                prepared.format,
+                schema.version,
+                stats,
+                check_text=budget.check_text,
+            )
             return with_denial(response, query, view, error.denied)
-        summary_text = summarize_log(outcome.log, text, schema, include_stored=sees_functions)
+        summary_text = summarize_log(
+            outcome.log, text, schema, include_stored=sees_functions, check_time=budget.check_time
+        )
         stats = Stats(
             outcome.stats.compute_ops,
             outcome.stats.read_ops,

@@ -157,7 +157,12 @@ class ProgramCache:
             program = self._compile(text, schema, tuple(request.arguments), budget)
         except QueryError as error:
             text = error.text if isinstance(error, InvalidTemplateValue) else text
-            return error_response(error, summary(error, SourceText(text)), form, schema.version)
+            return error_response(
+                error,
+                summary(error, SourceText(text, check_time=budget.check_time)),
+                form,
+                schema.version,
+            )
         return PreparedQuery(text, program, request.values, request.arguments, form)
 
     def _compile(
@@ -187,7 +192,7 @@ def _check_types(
     *,
     sees_schema: bool,
 ) -> TypeCheckResult | QueryResponse:
-    text, source = prepared.text, SourceText(prepared.text)
+    text, source = prepared.text, SourceText(prepared.text, check_time=budget.check_time)
     try:
         checked = type_query(text, argument_types(shapes), schema, budget, sees_schema=sees_schema)
     except QueryError as error:  # It has no `abort` value, so it is the same in every format.

@@ -3,7 +3,7 @@
 import msgspec
 
 from faunadb.errors import QueryError, Unauthorized
-from faunadb.fql.wire.tagged import Format, encode_error, fill_transaction_time
+from faunadb.fql.wire.tagged import CheckText, Format, encode_error, fill_transaction_time
 from faunadb.model.codec import QueryResponse
 
 _json = msgspec.json.Encoder().encode
@@ -32,11 +32,13 @@ def error_response(
     form: Format,
     schema_version: int,
     stats: Stats | None = None,
+    *,
+    check_text: CheckText = None,
 ) -> QueryResponse:
     """Return the response for an FQL error. `stats` defaults to all zeros."""
     return QueryResponse(
         error.http_status,
-        encode_error(error, form),
+        encode_error(error, form, check_text),
         summary_text,
         0,
         schema_version,

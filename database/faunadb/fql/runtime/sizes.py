@@ -1,0 +1,78 @@
+"""The expanded size of a value, and the steps that processing the value costs.
+
+Values share their parts, so a few steps can build an array that takes gigabytes to write out. The
+expanded size counts a part once for each reference to it. Code that copies, encodes, formats,
+hashes or sorts a whole value calls `charge_value` first, before it allocates anything.
+
+Note: a document counts as a reference. Code that expands one must charge for its fields.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from faunadb.fql.runtime.budget import ELEMENT_BYTES, STEP_BYTES, VALUE_BYTES_MAX
+from faunadb.fql.runtime.errors import too_large
+from faunadb.fql.runtime.state import BoundMethod, Cursor, EventSource, Lambda, Runtime, SetValue
+from faunadb.model.schema import Bound
+
+_SHORT_CHARS_MAX = 24  # `ELEMENT_BYTES` includes a string or a field name of this length.
+_CHEAP_TYPES = frozenset({int, bool, type(None)})
+_FORMATTED_BYTES = 32  # Added for any other scalar, such as a time, which is slower to format.
+
+
+def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> None:
+    """Charge for the expanded size of `value`. Raises `OverBudget` or `value_too_large`.
+
+    With `with_code`, the size includes the values that functions and sets hold. Measuring stops at
+    the limit, so it takes no longer than the steps that are left.
+    """
+    limit = min((rt.steps_left + 1) * STEP_BYTES, VALUE_BYTES_MAX)
+    size = 0
+    pending: list[Collection[Any]] = [value if type(value) in (dict, list) else (value,)]
+    for parts in pending:
+        size += STEP_BYTES + ELEMENT_BYTES * len(parts)
+        if size > limit:
+            break
+        if type(parts) is dict:
+            for key in parts:
+                if len(key) > _SHORT_CHARS_MAX:
+                    size += len(key)
+            parts = parts.values()  # noqa: PLW2901
+        for part in parts:
+            kind = type(part)
+            if kind is str:
+                if len(part) > _SHORT_CHARS_MAX:
+                    size += len(part)
+            elif kind in _CHEAP_TYPES:
+                continue
+            elif kind is dict or kind is list or kind is tuple:
+                pending.append(part)
+            elif kind is bytes or kind is Cursor:
+                size += _FORMATTED_BYTES + len(part if kind is bytes else part.text)
+            else:
+                size += _FORMATTED_BYTES
+                if with_code:
+                    pending += _held_values(part)
+    rt.charge(min(size, limit) // STEP_BYTES)
+    if size > VALUE_BYTES_MAX:
+        raise too_large(
+            f"it exceeds {VALUE_BYTES_MAX >> 20} MiB when its repeated parts are written out. "
+            "Process it in smaller parts"
+        )
+
+
+def _held_values(value: Any) -> Iterable[Collection[Any]]:
+    """Return the values inside a function, a set or an index bound, as at most one collection."""
+    match value:
+        case SetValue():
+            names: tuple[str, ...] = value.__slots__
+            return ([getattr(value, name) for name in names],)
+        case Lambda():
+            return (value.captured,)
+        case BoundMethod():
+            return ((value.this,),)
+        case EventSource():
+            return ((value.source, value.fields),)
+        case Bound():
+            return (value.values,)
+    return ()
