@@ -6,6 +6,7 @@ TESTS = "tests/unit/faunadb/node"
 JUMPS = f"{TESTS}/cluster/test_clock_jumps.py"
 TIME_KEEPER = "tests/unit/faunadb/server/test_time_keeper.py"
 STALE = f"{TESTS}/routing/test_staleness.py"
+MEMORY = "tests/unit/faunadb/fql/test_bounded_memory.py"
 BOUNDED = f"{TESTS}/test_bounded_work.py"
 
 MUTATIONS = (
@@ -178,6 +179,41 @@ MUTATIONS = (
         old="            self._charge(pair[1])\n",
         new="",
         test=f"{BOUNDED}::test_scan_over_dead_keys_moves_to_worker",
+    ),
+    Mutation(
+        name="built-in functions are not charged for their receiver",
+        file="fql/runtime/registry.py",
+        old="if self._scans_receiver:",
+        new="if False:",
+        test=f"{MEMORY}::test_every_built_in_is_bounded[Bytes#-1000]",
+    ),
+    Mutation(
+        name="results are not charged for their expanded size",
+        file="fql/executor/materialize.py",
+        old="    if type(value) is not Doc:\n        charge_value(rt, value)\n",
+        new="",
+        test=f"{MEMORY}::test_result_with_a_shared_part_moves_to_worker",
+    ),
+    Mutation(
+        name="lambdas are not charged for the size of their code",
+        file="fql/runtime/state.py",
+        old="self.steps_left -= code.steps",
+        new="self.steps_left -= 1",
+        test=f"{MEMORY}::test_long_function_of_every_kind_of_node_is_bounded[Variable]",
+    ),
+    Mutation(
+        name="documents are decoded without a memory limit",
+        file="store/transaction.py",
+        old="        self._meter.charge_decoding(found.raw)\n",
+        new="",
+        test=f"{MEMORY}::test_documents_and_stored_code_are_bounded[Large(2).exists()]",
+    ),
+    Mutation(
+        name="evaluation does not check the time",
+        file="fql/runtime/state.py",
+        old="        self.compiler.check_time()\n",
+        new="",
+        test=f"{MEMORY}::test_evaluation_checks_the_time_without_reading",
     ),
     Mutation(
         name="write into a dead range stays hidden",
