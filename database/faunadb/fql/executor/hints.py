@@ -11,11 +11,12 @@ Note: several indexes may return the same document. A field is covered if any of
 """
 
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 import msgspec
 
-from faunadb.fql.executor.sets import AllSet, ConcatSet, IndexSet, TakeSet
+from faunadb.fql.executor.sets import AllSet, IndexSet, TakeSet, parts_of
 from faunadb.fql.runtime.documents import computed_field_names
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, LogLine, Module, Runtime, SetValue
@@ -30,6 +31,7 @@ COLLECTIONS = frozenset(
     ("AccessProvider", "Collection", "Credential", "Database", "Function", "Key", "Role", "Token")
 )
 SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hint.
+_EXAMINED_PARTS_MAX = 64
 REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
 DOCS_URL = "https://docs.fauna.com/performance_hint/"
 
@@ -111,15 +113,14 @@ class Hints:
 
 
 def _reads_database(set_value: SetValue) -> bool:
-    match set_value:
-        case AllSet() | IndexSet():
+    """Return whether one of the outermost parts of a set, which may share parts, is a scan."""
+    parts = [set_value]
+    for part in islice(parts, _EXAMINED_PARTS_MAX):
+        if isinstance(part, AllSet | IndexSet):
             return True
-        case TakeSet(limit=limit) if limit <= SMALL_TAKE_MAX:
-            return False
-        case ConcatSet(first=first, second=second):
-            return _reads_database(first) or _reads_database(second)
-    source = getattr(set_value, "source", None)
-    return source is not None and _reads_database(source)
+        if not isinstance(part, TakeSet) or part.limit > SMALL_TAKE_MAX:
+            parts += parts_of(part).values()
+    return False
 
 
 def _covers(rt: Runtime, source: IndexSet, name: str) -> bool:

@@ -7,17 +7,31 @@ hashes or sorts a whole value calls `charge_value` first, before it allocates an
 Note: a document counts as a reference. Code that expands one must charge for its fields.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from faunadb.fql.runtime.budget import ELEMENT_BYTES, STEP_BYTES, VALUE_BYTES_MAX
 from faunadb.fql.runtime.errors import too_large
-from faunadb.fql.runtime.state import BoundMethod, Cursor, EventSource, Lambda, Runtime, SetValue
+from faunadb.fql.runtime.state import (
+    BoundMethod,
+    Cursor,
+    Doc,
+    EventSource,
+    Lambda,
+    Runtime,
+    SetValue,
+)
 from faunadb.model.schema import Bound
 
 _SHORT_CHARS_MAX = 24  # `ELEMENT_BYTES` includes a string or a field name of this length.
 _CHEAP_TYPES = frozenset({int, bool, type(None)})
 _FORMATTED_BYTES = 32  # Added for any other scalar, such as a time, which is slower to format.
+# The other types whose length a query chooses. A missing definition can have any name.
+_LENGTHS: dict[type, Callable[[Any], int]] = {
+    bytes: len,
+    Cursor: lambda cursor: len(cursor.text),
+    Doc: lambda doc: len(doc.name or ""),
+}
 
 
 def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> None:
@@ -29,7 +43,8 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> None:
     limit = min((rt.steps_left + 1) * STEP_BYTES, VALUE_BYTES_MAX)
     size = 0
     pending: list[Collection[Any]] = [value if type(value) in (dict, list) else (value,)]
-    for parts in pending:
+    while pending:
+        parts = pending.pop()
         size += STEP_BYTES + ELEMENT_BYTES * len(parts)
         if size > limit:
             break
@@ -37,7 +52,7 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> None:
             for key in parts:
                 if len(key) > _SHORT_CHARS_MAX:
                     size += len(key)
-            parts = parts.values()  # noqa: PLW2901
+            parts = parts.values()
         for part in parts:
             kind = type(part)
             if kind is str:
@@ -47,10 +62,8 @@ def charge_value(rt: Runtime, value: Any, *, with_code: bool = False) -> None:
                 continue
             elif kind is dict or kind is list or kind is tuple:
                 pending.append(part)
-            elif kind is bytes or kind is Cursor:
-                size += _FORMATTED_BYTES + len(part if kind is bytes else part.text)
             else:
-                size += _FORMATTED_BYTES
+                size += _FORMATTED_BYTES + (_LENGTHS[kind](part) if kind in _LENGTHS else 0)
                 if with_code:
                     pending += _held_values(part)
     rt.charge(min(size, limit) // STEP_BYTES)

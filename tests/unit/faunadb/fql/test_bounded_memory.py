@@ -6,6 +6,7 @@ Evaluations run with a clock that stands still, so the time limit cannot hide a 
 """
 
 import contextlib
+import gc
 import json
 import re
 import time
@@ -19,6 +20,7 @@ import pytest
 
 from faunadb.fql.compile import compile_query
 from faunadb.fql.compiler import lower
+from faunadb.fql.executor.hints import HINTED_METHODS
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.operators import OPERATORS
 from faunadb.fql.runtime.registry import DECLARATIONS, parse_signature
@@ -34,7 +36,7 @@ from faunadb.node.requests import Caller, FeedRequest, Query
 from support.fql.engine_store import EngineStore, caller_of
 
 ALLOCATED_BYTES_MAX = 6 * 1024 * 1024
-CPU_S_MAX = 0.5  # Tracing makes evaluation several times slower.
+CPU_S_MAX = 2.0  # It detects exponential work. Tracing makes evaluation up to ten times slower.
 REPEATS = 16  # With more, `map` could leave the event loop early because of its forecast.
 # The enumerations are faster with a part of the budget, and then get the same part of the memory.
 with_steps = pytest.mark.parametrize(
@@ -51,8 +53,8 @@ def shared(leaf: str, levels: int) -> str:
     return f"Array.sequence(0, {levels}).fold({leaf}, (x, _) => [{times('x', 8)}])"
 
 
-def shared_set(leaf: str) -> str:
-    return f"Array.sequence(0, 19).fold({leaf}, (x, _) => x.concat(x))"
+def shared_set(leaf: str, levels: int = 19) -> str:
+    return f"Array.sequence(0, {levels}).fold({leaf}, (x, _) => x.concat(x))"
 
 
 # Values that a query could have read. `huge` shows whether one call charges before it allocates.
@@ -78,7 +80,7 @@ SETS = [
     f"Set.sequence(0, 99).map({CLOSURE})", shared_set("[].toSet()"), "Large.all()",
 ]  # fmt: skip
 FUNCTIONS = ["((...xs) => true)", CLOSURE]
-DOCUMENTS = ["C(1)", "Large(1)", "Large(2)", "Large(3)"]
+DOCUMENTS = ["C(1)", "Large(1)", "Large(2)", "Large(3)", "Role.byName(text.slice(9000))"]
 # Code for the values of each parameter type and of each owner of methods. The first is harmless.
 SAMPLES = {
     "Any": [*OBJECTS, *ARRAYS[1:4], "text", "huge", "raw", SETS[4], SETS[5], DOCUMENTS[1]],
@@ -150,6 +152,7 @@ def on_loop(store: EngineStore) -> Iterator[tuple[Any, MeteredReader]]:
 def excess(action: Callable[[], object], steps: int = STEPS_ON_LOOP) -> str:
     """Run `action`, which may move to a worker. Describe the limit that it exceeds, if any."""
     started_s = time.thread_time()
+    gc.disable()  # A collection takes time in proportion to what other tests have left behind.
     tracemalloc.start()
     try:
         with contextlib.suppress(OverBudget):
@@ -157,6 +160,7 @@ def excess(action: Callable[[], object], steps: int = STEPS_ON_LOOP) -> str:
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
+        gc.enable()
     cpu_s = time.thread_time() - started_s
     if peak_bytes > ALLOCATED_BYTES_MAX * steps // STEPS_ON_LOOP:
         return f"{peak_bytes >> 10} KiB"
@@ -323,6 +327,13 @@ def test_result_with_a_shared_part_moves_to_worker(store: EngineStore) -> None:
     assert {} == excesses(store, [shared("blob", 3), shared("named", 3)])
 
 
+@pytest.mark.parametrize("name", sorted(HINTED_METHODS))
+def test_performance_hint_is_bounded(store: EngineStore, name: str) -> None:
+    query = request(f"{shared_set('[].toSet()', 23)}.{name}()", hints=True)
+    with on_loop(store) as (view, reader):
+        assert "" == excess(lambda: store.engine.execute(query, view, reader.budget))
+
+
 def test_role_predicate_is_bounded(store: EngineStore) -> None:
     with on_loop(store) as (view, reader):
         query = request("Large(1).exists()", who="@role/R")
@@ -354,9 +365,20 @@ TEXTS = {
     "unions": WIDE_TYPE + f"[{times('if (true) t else [t]', 500)}].map(x => x)",
     "reducers": WIDE_TYPE + "[t].fold(t, (a, b) => " * 20 + "[a, b]" + ")" * 20,
 }
+QUICK_TEXTS = ("captures", "chain", "optional chain", "shared type")
 
 
-@pytest.mark.parametrize("name", TEXTS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        *QUICK_TEXTS,
+        *[
+            pytest.param(name, marks=pytest.mark.extended)
+            for name in TEXTS
+            if name not in QUICK_TEXTS
+        ],
+    ],
+)
 def test_compiling_and_reporting_are_bounded(store: EngineStore, name: str) -> None:
     """Compiling and rendering are not charged in steps, so here the clock runs, in CPU time."""
     with on_loop(store) as (view, _):
