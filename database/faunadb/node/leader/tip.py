@@ -13,6 +13,8 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
 
+import msgspec
+
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
