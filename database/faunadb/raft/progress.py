@@ -44,7 +44,6 @@ class ProgressView(msgspec.Struct, frozen=True):
     next: int
     state: ProgressState
     ticks_since_contact: int
-    sync_ticks: int
     is_responsive: bool
     caught_up: bool
 
@@ -252,7 +251,6 @@ class Progress:
             next=self.next,
             state=self.state,
             ticks_since_contact=now - self.last_contact_at,
-            sync_ticks=self.expected_sync_ticks(now),
             is_responsive=self.is_responsive(now, timing),
             caught_up=self.keeps_up(last, now, timing),
         )

@@ -144,14 +144,14 @@ def encode_node_message(message: NodeMessage) -> bytes:
     return _encoder.encode(message)
 
 
-def encode_in_batches(messages: Batchable, bytes_max: int) -> Iterator[tuple[int, bytes]]:
-    """Yield (number of messages, body) for as few bodies of up to `bytes_max` as possible."""
+def encode_in_batches(messages: Batchable) -> Iterator[tuple[int, bytes]]:
+    """Yield (number of messages, body) for the fewest bodies of up to `BATCH_BYTES_MAX`."""
     encode = _encoder.encode
     parts: list[bytes] = []
     size = 0
     for message in messages:
         raw = encode(message)
-        if parts and size + len(raw) > bytes_max:
+        if parts and size + len(raw) > BATCH_BYTES_MAX:
             yield len(parts), _join(message, parts)
             parts, size = [], 0
         parts.append(raw)

@@ -4,7 +4,6 @@ A send fails while the peer's queue is full or its connection is being re-establ
 """
 
 from faunadb.node.routing.messages import (
-    BATCH_BYTES_MAX,
     NODE_MESSAGE_KIND,
     Batchable,
     Forward,
@@ -34,7 +33,7 @@ class Messenger:
     def send_all(self, to: MemberId, messages: Batchable) -> int:
         """Send messages in order until one is refused, and return how many were accepted."""
         sent_count = 0
-        for count, body in encode_in_batches(messages, BATCH_BYTES_MAX):
+        for count, body in encode_in_batches(messages):
             if not self._peers.send_node(to, NODE_MESSAGE_KIND, body, is_bulk=True):
                 break
             sent_count += count

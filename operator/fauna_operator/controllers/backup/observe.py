@@ -5,15 +5,12 @@ earlier FaunaBackup of this name, is ignored. If it has lost its owner, it is re
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from typing import Any
-
-import msgspec
+from collections.abc import Sequence
 
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import Observation
-from fauna_operator.controllers.job.observe import observe_job
+from fauna_operator.controllers.job.observe import command_output, observe_job
 from fauna_operator.controllers.job.outcome import external_failure
 from fauna_operator.model import Job, names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
@@ -83,8 +80,11 @@ def describe_backup_failure(job: Object, pods: Sequence[Object]) -> str:
     """Return the error of the last pod that failed, or else the reason of the Job's condition."""
     reason = str(find_condition(job.get("status", {}), "Failed", "True").get("reason", ""))
     failures = [termination(pod) for pod in pods if termination(pod).get("exitCode")]
-    last_failure = _parse_termination_message(failures[-1]) if failures else {}
-    why = ": ".join(str(last_failure[key]) for key in ("reason", "detail") if last_failure.get(key))
+    last = failures[-1] if failures else {}
+    output = command_output(last.get("message", ""))
+    if last and "reason" not in output:  # The command ended before it could report one.
+        output = {"reason": last.get("reason"), "detail": f"exit code {last['exitCode']}"} | output
+    why = ": ".join(str(output[key]) for key in ("reason", "detail") if output.get(key))
     why = external_failure(job, pods) or why
     return f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason
 
@@ -157,18 +157,3 @@ def _count_active_pods(pods: Sequence[Object]) -> int:
         and not termination(pod)
         for pod in pods
     )
-
-
-def _parse_termination_message(terminated: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Parse the message's last line as the command's JSON output, or else describe the failure."""
-    text = str(terminated.get("message", "")).strip().rpartition("\n")[2]
-    try:
-        decoded = msgspec.json.decode(text) if text else {}
-    except msgspec.DecodeError:
-        return {"reason": terminated.get("reason", ""), "detail": text[:500]}
-    if not isinstance(decoded, dict) or not decoded:
-        return {
-            "reason": terminated.get("reason", ""),
-            "detail": f"exit code {terminated.get('exitCode')}",
-        }
-    return decoded

@@ -28,7 +28,7 @@ def describe_failure(job: Object, pods: Sequence[Object]) -> str:
     """Return the error of the last pod that exited, or else that of the Job's condition."""
     message = str(find_condition(job.get("status", {}), "Failed", "True").get("message", ""))
     exits = [ended for pod in pods if (ended := termination(pod))]
-    if exits and (output := _output(exits[-1].get("message", ""))):
+    if exits and (output := command_output(exits[-1].get("message", ""))):
         message = ": ".join(str(output[key]) for key in ("reason", "detail") if output.get(key))
     return external_failure(job, pods) or message
 
@@ -78,11 +78,11 @@ def parse_job(
         message=describe(job, job_pods(job, pods)) if state == "Failed" else "",
         failed=int(status.get("failed", 0)),
         deleting="deletionTimestamp" in metadata,
-        result=_output(success_message(job, pods) or ""),
+        result=command_output(success_message(job, pods) or ""),
     )
 
 
-def _output(message: str) -> dict[str, Any]:
+def command_output(message: str) -> dict[str, Any]:
     """Return the final JSON line of a termination message, or {} if the message is empty."""
     line = message.strip().rpartition("\n")[2]
     try:

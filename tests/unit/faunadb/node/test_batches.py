@@ -263,6 +263,6 @@ def test_batch_that_exceeds_the_slice_waits_by_tenant() -> None:
 def test_large_response_is_sent_alone() -> None:
     small, large = (QueryResponse(200, bytes(n), "", 1, 1) for n in (10, BATCH_BYTES_MAX))
     sent = [Forwarded(n, each) for n, each in enumerate([small, small, large, small])]
-    received = [decode_node_message(body) for _, body in encode_in_batches(sent, BATCH_BYTES_MAX)]
+    received = [decode_node_message(body) for _, body in encode_in_batches(sent)]
 
     assert [ForwardedBatch(sent[:2]), sent[2], sent[3]] == received
