@@ -31,11 +31,11 @@ from fauna_operator.model.actions import (
 from fauna_operator.model.certificates import Authorities, Certificate
 from fauna_operator.model.desired import Desired, Spec
 from fauna_operator.model.identity import ClusterIdentity, RestoreOrigin
-from fauna_operator.model.jobs import Job
 from fauna_operator.model.observed import (
     Configuration,
     ConfigurationId,
     Inventory,
+    Job,
     MemberResponse,
     Node,
     Observed,

@@ -463,6 +463,7 @@ async def test_corrupt_snapshot_fails_only_the_transfer(folder: Path) -> None:
 async def test_transfer_fails_without_sink_or_known_member(folder: Path) -> None:
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
+        await until(lambda: a.network.is_connected(b.id) and b.network.is_connected(a.id))
         assert not await a.network.send_snapshot(b.id, MemorySource(b"x"))
         assert not await a.network.send_snapshot(MemberId(9), MemorySource(b"x"))
 
