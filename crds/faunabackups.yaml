@@ -471,7 +471,9 @@ spec:
                   type: string
                   format: date-time
                 completedAt:
-                  description: The time when the backup completed or failed.
+                  description: >-
+                    The time when the backup completed or failed. For a verified inherited backup,
+                    it is the time when the original backup was started.
                   type: string
                   format: date-time
                 attempts:

@@ -254,7 +254,8 @@ def _call_with_redirects(
         try:
             code, response = asyncio.run(_request(endpoint + path, tls_dir, server_name, body))
         except OSError as error:
-            fail(IO_ERROR, "unreachable", f"cannot reach the admin API at {endpoint}: {error}")
+            cause = str(error) or "it did not respond in time; try another member"
+            fail(IO_ERROR, "unreachable", f"cannot reach the admin API at {endpoint}: {cause}")
         leader = response.get("leader") if code == 409 and isinstance(response, dict) else None
         if not leader or response["error"]["code"] != "not_leader":
             break

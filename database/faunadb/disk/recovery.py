@@ -251,7 +251,7 @@ class _StateOpener:
         if not self._states.is_trusted(number):
             if number:
                 self._notes.append(
-                    "the state was not synced before the machine stopped: rebuilding"
+                    "the state is damaged, or was not synced before the machine stopped: rebuilding"
                 )
             return None
         engine: Engine | None = None

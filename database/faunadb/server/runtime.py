@@ -219,12 +219,14 @@ class RunningMember:
 
         If the state is corrupt or cannot be written, it is marked to be rebuilt at the next start.
         """
-        sys.stderr.write("".join(traceback.format_exception(error)))
+        if not isinstance(error, Corrupt):
+            sys.stderr.write("".join(traceback.format_exception(error)))
         code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
         if isinstance(error, Corrupt):
             code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
             if error.reason == "state":
                 self.directory.invalidate_state()
+                detail += ". The next start rebuilds the state from the snapshot and the log"
         elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
             detail += f". {VOLUME_FULL_HINT}"
         elif is_failed_state_write(error):

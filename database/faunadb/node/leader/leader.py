@@ -108,8 +108,8 @@ _CONTENDED = "Transaction was aborted due to detection of concurrent modificatio
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
 _WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
 _RESPONSE_TOO_LARGE = (
-    f"The result of a query that may write is limited to {RESPONSE_BYTES_MAX >> 20} MiB. "
-    "Nothing was written. Return less data."
+    f"The result of a query that may write is limited to {RESPONSE_BYTES_MAX >> 20} MiB, and so is "
+    "that of any query whose request exceeds 64 KiB. Nothing was written. Return less data."
 )
 _WRITE_TOO_SLOW = (
     f"The write exceeded the {REQUEST_HORIZON_US // 1_000_000} s limit and was not applied. "
