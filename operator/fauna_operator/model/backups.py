@@ -209,9 +209,10 @@ class Backup(msgspec.Struct, frozen=True):
         """The ID in the store. A resource that is created again finds its data under the same ID.
 
         The ID depends on the deletion policy, so that reusing a name cannot delete retained data.
+        Users can choose `restore`, so its digest is too long to search for another backup's ID.
         """
         digest = hashlib.sha256(f"{self.spec.deletion_policy}/{self.restore}".encode()).hexdigest()
-        return f"{self.name}-{digest[:8]}"
+        return f"{self.name}-{digest[: 16 if self.restore else 8]}"
 
     @property
     def backup_job_name(self) -> str:

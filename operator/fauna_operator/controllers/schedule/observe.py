@@ -49,7 +49,8 @@ async def _read_base_backups(
 def _is_run_of(item: Object, schedule: Schedule) -> bool:
     """Return whether a backup has the labels and the name of a run that was due when created.
 
-    A name with a later time would otherwise suppress every run until then.
+    A name with a later time would otherwise suppress every run until then. Leading zeros would give
+    one time many names, which could displace the schedule's whole history.
     """
     prefix, _, minute = item["metadata"]["name"].rpartition("-")
     latest = epoch(item["metadata"]["creationTimestamp"]) + CLOCK_SKEW_S_MAX
@@ -57,6 +58,7 @@ def _is_run_of(item: Object, schedule: Schedule) -> bool:
         is_managed(item, names.SCHEDULE, schedule.name)
         and prefix == schedule.name
         and minute.isdecimal()
+        and minute == str(int(minute))
         and int(minute) * MINUTE_S <= latest
     )
 

@@ -2,7 +2,9 @@
 
 import asyncio
 import copy
+import hashlib
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -13,7 +15,7 @@ from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.controllers.restore.observe import observe as observe_restore
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.model import RestoreRequest, names
-from fauna_operator.model.backups import Record
+from fauna_operator.model.backups import Backup, Record
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import DEFAULT_POLICY
@@ -155,7 +157,7 @@ def test_forged_claim_is_not_restored_reported_or_deleted(
     assert (["kept"], stored) == (backups(env), env.store)
 
 
-@pytest.mark.parametrize("planted", ["claims", "failed claims", "real backups"])
+@pytest.mark.parametrize("planted", ["claims", "failed claims", "real backups", "leading zeros"])
 def test_backups_with_a_schedules_labels_do_not_displace_its_history(planted: str) -> None:
     env, labels = new_environment(), {**LABELS, names.SCHEDULE: "nightly"}
     today = int(env.now) // 60 // DAY_MINUTES * DAY_MINUTES
@@ -166,12 +168,16 @@ def test_backups_with_a_schedules_labels_do_not_displace_its_history(planted: st
     if planted == "real backups":
         for minute in (1, 2):
             take(env, f"nightly-{today + minute}", labels)
+    elif planted == "leading zeros":
+        for zeros in ("0", "00"):
+            take(env, f"nightly-{zeros}{today - DAY_MINUTES}", labels)
     else:
         for days in (1, 0):
             error = "forged" if planted == "failed claims" else ""
             claim(env, f"nightly-{today - days * DAY_MINUTES}", {**record, "error": error}, labels)
     spec = {
         "schedule": "@daily",
+        "suspend": planted == "leading zeros",
         "retention": {"keepLast": 2},
         "template": {"spec": backup()["spec"]},
     }
@@ -201,3 +207,18 @@ def test_verifications_queue_but_delay_neither_a_new_backup_nor_a_restore() -> N
 
     phases = [env.status(name)["phase"] for name in ("a", "b", "c", "new")]
     assert ["Running", "Pending", "Running", "Running"] == phases
+
+
+def test_restore_annotation_cannot_select_the_id_of_retained_data(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Anyone can search for an annotation whose digest starts with 32 chosen bits."""
+    digests = ("0" * 8 + digit * 56 for digit in "12")
+    monkeypatch.setattr(hashlib, "sha256", lambda _: Mock(hexdigest=lambda: next(digests)))
+
+    def backup_id(policy: str, annotations: Manifest) -> str:
+        manifest = backup("one", deletionPolicy=policy)
+        manifest["metadata"] = {**manifest["metadata"], "annotations": annotations}
+        return Backup.from_resource(BackupEnvironment().put(manifest)).backup_id
+
+    assert backup_id("Retain", {}) != backup_id("Delete", {names.RESTORE: "found by a search"})
