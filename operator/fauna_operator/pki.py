@@ -9,8 +9,10 @@ The Secret `{cluster}-ca` holds the signing CA in `tls.crt` and `tls.key`. Durin
 holds `next.crt` and `next.key`, or `previous.crt`, and the rotation's state.
 """
 
+import re
 import ssl
 import tempfile
+from base64 import b64decode
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -22,6 +24,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fauna_operator.model import Authorities, Certificate, RotateCa
@@ -30,6 +33,9 @@ from fauna_operator.model.certificates import DROPPING, REISSUING, TRUSTING
 CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 90
 BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
+PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC )?PRIVATE KEY-----([^-]{1,16384})-----END ")
+# The encoded object identifiers of DSA and Diffie-Hellman keys, which TLS 1.3 cannot use.
+COSTLY_ALGORITHMS = ("06072a8648ce380401", "06092a864886f70d010301", "06072a8648ce3e0201")
 
 
 class KeyPair(msgspec.Struct, frozen=True):
@@ -73,7 +79,7 @@ def issue(
     `role` restricts the admin API calls that its holder may make, and "" allows all of them.
     """
     issuer = x509.load_pem_x509_certificate(ca.certificate)
-    signer_key = serialization.load_pem_private_key(ca.key, password=None)
+    signer_key = _load_key(ca.key)
     assert isinstance(signer_key, ec.EllipticCurvePrivateKey), "create_ca generates P-256 keys"
     key = ec.generate_private_key(ec.SECP256R1())
     start = datetime.fromtimestamp(now, UTC)
@@ -211,9 +217,9 @@ def key_pair_error(pair: KeyPair, now: float) -> str:
     """
     try:
         certificate = x509.load_pem_x509_certificate(pair.certificate)
-        key = serialization.load_pem_private_key(pair.key, password=None)
+        key = _load_key(pair.key)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        return "does not contain a PEM-encoded certificate and key"
+        return "does not contain a PEM-encoded certificate and an RSA, ECDSA or EdDSA key"
     if certificate.public_key() != key.public_key():
         return "contains a key that does not match its certificate"
     if certificate.not_valid_after_utc.timestamp() < now:
@@ -232,6 +238,19 @@ def client_context(ca: bytes, client: KeyPair) -> ssl.SSLContext:
         path.write_bytes(client.certificate + client.key)
         context.load_cert_chain(path)
     return context
+
+
+def _load_key(pem: bytes) -> PrivateKeyTypes:
+    """Parse a private key from a Secret, without the arithmetic that would validate it.
+
+    Users choose the key, and testing its primes can block the operator for hours. The operator
+    signs only with elliptic curve keys. Raises `ValueError` for an unreadable or costly key.
+    """
+    match = PRIVATE_KEY.search(pem)
+    der = b64decode(match[1]) if match else b""
+    if any(bytes.fromhex(each) in der for each in COSTLY_ALGORITHMS):
+        raise ValueError("DSA and Diffie-Hellman keys are not supported; use RSA or ECDSA")
+    return serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
 
 
 def _fingerprint(certificate: x509.Certificate) -> str:

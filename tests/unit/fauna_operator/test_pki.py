@@ -3,11 +3,15 @@
 import asyncio
 import ssl
 import time
+from base64 import encodebytes
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from aiohttp import web
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import CALLS_MAX, Address, AdminClient, AdminSession
@@ -157,3 +161,58 @@ def test_user_provided_key_pair_is_validated() -> None:
     assert "does not contain a PEM-encoded certificate" in pki.key_pair_error(
         pki.KeyPair(b"", b"key"), NOW
     )
+
+
+def test_keys_of_the_usual_kinds_and_formats_are_read() -> None:
+    certificate = pki.create_ca("orders", NOW).certificate
+    older = (rsa.generate_private_key(65_537, 2_048), ec.generate_private_key(ec.SECP521R1()))
+    keys = [(key, PrivateFormat.PKCS8) for key in (*older, ed25519.Ed25519PrivateKey.generate())]
+    keys += [(key, PrivateFormat.TraditionalOpenSSL) for key in older]
+    parameters = b"-----BEGIN EC PARAMETERS-----\nBgUrgQQAIw==\n-----END EC PARAMETERS-----\n"
+    for key, encoding in keys:
+        text = parameters + key.private_bytes(Encoding.PEM, encoding, NoEncryption())
+        pair = pki.KeyPair(certificate, text.replace(b"\n", b"\r\n"))
+
+        assert "does not match" in pki.key_pair_error(pair, NOW)
+
+
+def _der(tag: int, *parts: bytes | int) -> bytes:
+    body = b"".join(
+        each if isinstance(each, bytes) else _der(2, each.to_bytes(each.bit_length() // 8 + 1))
+        for each in parts
+    )
+    size = len(body).to_bytes((len(body).bit_length() + 7) // 8)
+    return bytes([tag, *([0x80 + len(size)] if len(body) > 127 else [])]) + size + body
+
+
+def _pkcs8(algorithm: str, secret: int, *parameters: int) -> bytes:
+    identifier = _der(0x30, _der(6, bytes.fromhex(algorithm)), _der(0x30, *parameters))
+    return _der(0x30, 0, identifier, _der(4, secret))
+
+
+def _rsa(p: int, q: int) -> bytes:
+    d = pow(65_537, -1, (p - 1) * (q - 1))
+    return _der(0x30, 0, p * q, 65_537, d, p, q, d % (p - 1), d % (q - 1), pow(q, -1, p))
+
+
+COSTLY_KEYS = {  # most of the numbers are Mersenne primes
+    "rsa": (b"RSA ", _rsa(2**3217 - 1, 2**2281 - 1)),
+    "dsa": (b"", _pkcs8("2a8648ce380401", 2**16000 - 3, 2**23209 - 1, 2**255 - 19, 3)),
+    "dsa as rsa": (b"RSA ", _der(0x30, 0, 2**23209 - 1, 2**255 - 19, 3, 5, 2**16000 - 3)),
+    "dh": (b"", _pkcs8("2a864886f70d010301", 5, 2**4423 - 1, 2)),
+    "dh x9.42": (b"", _pkcs8("2a8648ce3e0201", 5, 2**4423 - 1, 2, 2**4422 - 1)),
+}
+
+
+@pytest.mark.parametrize("kind", COSTLY_KEYS)
+def test_key_in_a_users_secret_cannot_block_the_operator(kind: str) -> None:
+    label, der = COSTLY_KEYS[kind]
+    key = b"-----BEGIN %bPRIVATE KEY-----\n%b-----END %bPRIVATE KEY-----\n"
+    pair = pki.KeyPair(pki.create_ca("a", NOW).certificate, key % (label, encodebytes(der), label))
+    started_s = time.thread_time()
+
+    assert pki.key_pair_error(pair, NOW)
+    with suppress(ValueError, AssertionError):
+        pki.issue(pair, cluster_id=ID, names=(), now=NOW)
+
+    assert time.thread_time() - started_s < 0.3
