@@ -26,6 +26,9 @@ from fauna_operator.runtime.log import JsonFormatter, TextFormatter
 from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
+# The API server stores JSON with up to 10,000 levels of nesting. One such object in any namespace
+# would otherwise end the watches and the resync, whose decoders recurse.
+RECURSION_LIMIT = 11_000
 
 
 @click.group()
@@ -151,6 +154,7 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
 
 def run_program(program: Coroutine[Any, Any, None]) -> None:
     """Run `program`, turning an expected failure into a one-line message and an exit code."""
+    sys.setrecursionlimit(RECURSION_LIMIT)
     failure: BaseException | None = None
     try:
         uvloop.run(program)

@@ -13,6 +13,8 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.errors import Refused
+from fauna_operator.model.limits import SPEC_DEPTH_MAX, SPEC_VALUES_MAX, is_oversized
 from fauna_operator.model.stores import Backups, BackupStore
 
 # `--member-image` overrides this. It is the only default that depends on the installation, and is
@@ -296,8 +298,13 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
 def parse_spec(fields: Mapping[str, Any], default_image: str) -> Spec:
     """Parse a spec, taking the parts that `image` omits from `default_image` ("repository:tag").
 
-    Raises `msgspec.ValidationError` if it violates the CRD schema.
+    Raises `msgspec.ValidationError` if it violates the CRD schema, or `Refused` for its size.
     """
+    if is_oversized(fields):
+        raise Refused(
+            f"the spec of the FaunaCluster has more than {SPEC_VALUES_MAX:,} values or "
+            f"{SPEC_DEPTH_MAX} levels of nesting; make it smaller"
+        )
     spec, given = msgspec.convert(fields, Spec), fields.get("image", {})
     repository, _, tag = default_image.rpartition(":")
     image = msgspec.structs.replace(

@@ -1,13 +1,24 @@
 """Tests of the operator's fatal errors: each prints one message and sets an exit code."""
 
 import asyncio
+import json
+import sys
+from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 from click.testing import CliRunner
 
 from fauna_operator import __main__ as program
 from fauna_operator.manager.watchdog import WatchStalled
+
+
+@pytest.fixture(autouse=True)
+def _restore_recursion_limit() -> Iterator[None]:
+    limit = sys.getrecursionlimit()
+    yield
+    sys.setrecursionlimit(limit)
 
 
 @pytest.mark.parametrize("text", ["", "a: [", "a: 1", "[]"])
@@ -65,3 +76,13 @@ def test_stalled_watch_is_reported_without_traceback(capsys: pytest.CaptureFixtu
         raised.value.code,
         capsys.readouterr().err,
     )
+
+
+def test_deepest_object_of_the_api_server_does_not_end_the_operator() -> None:
+    """The watches decode with `json`, and the operator's own client with `msgspec`."""
+    text = '{"items": [' + '{"a":' * 10_000 + "1" + "}" * 10_000 + "]}"
+
+    async def decode() -> None:
+        assert json.loads(text).keys() == msgspec.json.decode(text).keys()
+
+    program.run_program(decode())

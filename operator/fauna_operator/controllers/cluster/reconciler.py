@@ -139,7 +139,11 @@ class ClusterReconciler(Reconciler):
         resource = await self._read("FaunaCluster")
         if resource is None:
             return None
-        desired = Desired.from_resource(resource, self._policy.member_image)
+        try:
+            desired = Desired.from_resource(resource, self._policy.member_image)
+        except Refused:
+            await self._record_failed_observation(resource)
+            raise
         if self._uid != desired.uid:  # the resource was recreated, so discard the old state
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
         if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
@@ -183,19 +187,23 @@ class ClusterReconciler(Reconciler):
             rejections = await self._templates.rejections(desired, self._clock())
             raw = await observe(self._kube, self._members, resource, desired, now=now)
         except Exception:
-            self._failed_observations += 1
-            stored = resource.get("status") or {}
-            # Written only once, because the message may differ each time and a write wakes us.
-            is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
-            if is_due and self._last_error and stored.get("phase") != UNOBSERVED:
-                unknown = unobserved_status(stored, desired.generation, self._last_error, now)
-                writer = self._writer_for(resource)
-                with suppress(OperatorError):
-                    await writer.replace_status(unknown)
-                    self._metrics.record_resource(writer.resource)
+            await self._record_failed_observation(resource)
             raise
         self._failed_observations = 0
         return msgspec.structs.replace(raw, template_rejections=rejections)
+
+    async def _record_failed_observation(self, resource: Object) -> None:
+        self._failed_observations += 1
+        stored = resource.get("status") or {}
+        # Written only once, because the message may differ each time and a write wakes us.
+        is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
+        if is_due and self._last_error and stored.get("phase") != UNOBSERVED:
+            generation = resource["metadata"].get("generation", 1)
+            unknown = unobserved_status(stored, generation, self._last_error, self._now())
+            writer = self._writer_for(resource)
+            with suppress(OperatorError):
+                await writer.replace_status(unknown)
+                self._metrics.record_resource(writer.resource)
 
     async def _perform(self, actor: Actor, action: Action, rule: str) -> None:
         creates_pod = isinstance(action, Create) and action.manifest["kind"] == "Pod"

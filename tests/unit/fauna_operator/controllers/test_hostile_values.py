@@ -7,6 +7,7 @@ the request for each of their calls. The values bypass the validation of the CRD
 
 import asyncio
 import inspect
+import json
 import pickle
 import re
 import sys
@@ -23,14 +24,15 @@ from yarl import URL
 from fauna_operator.clients.kube import PATHS, Kube, Kubernetes
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
-from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.cluster.reconciler import FAILED_OBSERVATIONS_MAX, ClusterReconciler
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import InvalidName, NotAllowed, OperatorError, Refused
 from fauna_operator.model import Blocked, names
-from fauna_operator.model.limits import TEXT_BYTES_MAX, bounded
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.limits import SPEC_VALUES_MAX, TEXT_BYTES_MAX, bounded
 from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.guard import CLUSTER_SCOPED_READS, NamespaceGuard
 from fauna_operator.runtime.reconciler import Reconciler
@@ -274,6 +276,25 @@ def test_huge_member_id_in_a_stored_identity_is_not_enumerated(
     }
 
     assert [] == asyncio.run(run(env, {names.KIND}, OperatorError, rounds=6)).wire.violations
+
+
+@pytest.mark.parametrize("field", ["podTemplates", "scheduling"])
+@pytest.mark.parametrize("shape", ["wide", "deep"])
+def test_oversized_spec_is_reported_and_not_rendered(
+    world: RestoreEnvironment, field: str, shape: str
+) -> None:
+    env = clone(world)
+    value: Any = [0] * SPEC_VALUES_MAX if shape == "wide" else json.loads("[" * 40 + "]" * 40)
+    parts: Manifest = {"podTemplates": {"all": {"spec": {"a": value}}}}
+    parts["scheduling"] = {"tolerations": [{"a": value}]}
+    env.objects[names.KIND, NAME]["spec"][field] = parts[field]
+    pod = env.objects["Pod", f"{NAME}-1"]["metadata"]["uid"]
+
+    asyncio.run(run(env, {names.KIND}, Refused, rounds=FAILED_OBSERVATIONS_MAX))
+
+    ready = find_condition(env.objects[names.KIND, NAME]["status"], "Ready")
+    assert "make it smaller" in ready["message"]
+    assert pod == env.objects["Pod", f"{NAME}-1"]["metadata"]["uid"]
 
 
 def call(client: Any, method: str, kind: str, namespace: str, name: str) -> Any:
