@@ -15,9 +15,11 @@ its data is gone.
 
 import asyncio
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import Any, Protocol, Self, TypeVar
+from weakref import WeakValueDictionary
 
 import aiohttp
 import msgspec
@@ -40,6 +42,7 @@ CALLS_MAX = 48
 # Client API calls can take much longer. They have their own limit, so that they never delay the
 # status calls on which healing depends.
 DATABASE_CALLS_MAX = 8
+DATABASE_CALLS_PER_NAMESPACE_MAX = 6
 
 T = TypeVar("T")
 
@@ -73,6 +76,23 @@ class AdminApi(Protocol):
         ...
 
 
+class CallSlots:
+    """A limit on concurrent calls, for which one namespace has at most `share` calls in line.
+
+    A namespace with many unresponsive members therefore delays another's call by one timeout.
+    """
+
+    def __init__(self, total: int, share: int) -> None:
+        self._total, self._share = asyncio.Semaphore(total), share
+        self._shares: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def hold(self, namespace: str) -> AsyncIterator[None]:
+        """Wait for a slot, and keep it for the duration of the block."""
+        async with self._shares.setdefault(namespace, asyncio.Semaphore(self._share)), self._total:
+            yield
+
+
 class AdminSession:
     """The HTTP session and the concurrency limits that all clients of members share."""
 
@@ -80,8 +100,8 @@ class AdminSession:
         self, calls_max: int = CALLS_MAX, fence: Callable[[], None] = lambda: None
     ) -> None:
         self._fence = fence  # called just before each change; it may raise to prevent it
-        self.slots = asyncio.Semaphore(calls_max)
-        self.database_slots = asyncio.Semaphore(DATABASE_CALLS_MAX)
+        self.slots = CallSlots(calls_max, calls_max)
+        self.database_slots = CallSlots(DATABASE_CALLS_MAX, DATABASE_CALLS_PER_NAMESPACE_MAX)
 
     async def __aenter__(self) -> Self:
         # Connections are not reused, because a pod's IP may be reassigned to another pod.
@@ -149,8 +169,8 @@ class AdminSession:
 class AdminClient:
     """The network implementation of `AdminApi` for one cluster."""
 
-    def __init__(self, session: AdminSession) -> None:
-        self._session = session
+    def __init__(self, session: AdminSession, namespace: str = "") -> None:
+        self._session, self._namespace = session, namespace
         self._trusted: tuple[bytes, bytes, str] | None = None
         self._trusted_at = 0.0
         self._context: Any = None
@@ -183,7 +203,8 @@ class AdminClient:
     ) -> bytearray:
         if self._context is None:
             raise Unreachable("cannot connect to members before the cluster's CA exists")
-        async with self._session.slots:  # the timeout starts only after a slot is free
+        # The timeout starts only after a slot is free.
+        async with self._session.slots.hold(self._namespace):
             status, text = await self._session.request(
                 f"https://{bracketed(address.ip)}:{address.port}{path}",
                 msgspec.json.encode(body) if body is not None else None,

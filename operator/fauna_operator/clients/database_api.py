@@ -46,8 +46,8 @@ class DatabaseClient:
     has changed, and `Unreachable` if the outcome is unknown.
     """
 
-    def __init__(self, session: AdminSession) -> None:
-        self._session = session
+    def __init__(self, session: AdminSession, namespace: str = "") -> None:
+        self._session, self._namespace = session, namespace
 
     async def query(
         self, connection: Connection, database: str, fql: str, **arguments: object
@@ -90,7 +90,7 @@ class DatabaseClient:
         # Keys must remain revocable while the database is over its limits.
         secret = connection.root_secret + (f":{database}:@unlimited" if database else "")
         try:
-            async with self._session.database_slots:
+            async with self._session.database_slots.hold(self._namespace):
                 status, text = await self._session.request(
                     f"{scheme}://{bracketed(connection.ip)}:{connection.port}{path}",
                     body,

@@ -119,7 +119,7 @@ def _work_queue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
                 kube,
-                AdminClient(admin_session),
+                AdminClient(admin_session, key[0]),
                 key,
                 metrics,
                 wall_clock=clock,
@@ -131,7 +131,7 @@ def _work_queue(
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key, clock, policy=policy),
             "Job": lambda key: JobReconciler(kube, key, policy=policy),
             "FaunaDatabase": lambda key: DatabaseReconciler(
-                kube, DatabaseClient(admin_session), key, policy=policy
+                kube, DatabaseClient(admin_session, key[0]), key, policy=policy
             ),
             ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes, policy=policy),
         },

@@ -84,7 +84,7 @@ class ChangeTracker:
         return self._counts[cluster] + self._global_count
 
     def _increment(self, cluster: Key) -> None:
-        if cluster[1]:
+        if any(cluster):  # a label can make the name empty, but not the namespace
             self._counts[cluster] += 1
         else:
             self._global_count += 1

@@ -26,3 +26,24 @@ def test_oversized_response_is_refused() -> None:
         assert fitting == asyncio.run(fetch(fitting))
         with pytest.raises(Refused, match="larger than 2048 KiB"):
             asyncio.run(fetch(RESPONSE_BYTES_MAX))
+
+
+def test_unresponsive_members_of_one_namespace_do_not_delay_another(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def request(url: str, *_: object, **__: object) -> tuple[int, bytes]:
+        if "10.0.0.1" in url:
+            await asyncio.Event().wait()
+        return 200, b"{}"
+
+    async def main() -> list[bool]:
+        session = AdminSession()
+        monkeypatch.setattr(session, "request", request)
+        calls = [
+            asyncio.create_task(DatabaseClient(session, name).query(Connection(ip, ""), "", "1"))
+            for name, ip in [*[("guest", "10.0.0.1")] * 100, ("shop", "10.0.0.2")]
+        ]
+        await asyncio.sleep(0)
+        return [each.done() for each in calls]
+
+    assert [*[False] * 100, True] == asyncio.run(main())

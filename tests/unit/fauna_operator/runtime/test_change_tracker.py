@@ -393,3 +393,13 @@ def test_pod_missing_from_list_wakes_its_cluster() -> None:
     handler.record_list("Pod", "", [])
 
     assert ["FaunaCluster default/a"] == queue.names
+
+
+def test_empty_cluster_label_affects_no_other_namespace(changes: ChangeTracker) -> None:
+    before = changes.count(KEY)
+    labels = {names.CLUSTER: ""}
+    metadata = {"name": "a", "namespace": "guest", "resourceVersion": "1", "labels": labels}
+
+    EventHandler(RecordingQueue(), changes).enqueue("Secret", {"metadata": metadata})
+
+    assert before == changes.count(KEY)
