@@ -1,6 +1,7 @@
-"""An operator process with allowed images and endpoints, on a real API server."""
+"""An operator process that restricts what users can do, on a real API server."""
 
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -47,3 +48,32 @@ def test_only_clusters_with_allowed_images_and_endpoints_are_created(tmp_path: P
 
         claims = api_server.call("GET", PVCS)["items"]
         assert ["data-good-1"] == [claim["metadata"]["name"] for claim in claims]
+
+
+def test_deeply_nested_objects_do_not_stop_the_operator(tmp_path: Path) -> None:
+    """The API server accepts them, and they exceed Python's default recursion limit."""
+    nested: dict[str, Any] = {}
+    for _ in range(1_200):
+        nested = {"f:a": nested}
+    entry = {"manager": "a", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1"}
+    metadata = {"name": "deep", "labels": {"fauna.dev/cluster": "deep"}}
+    secret = {"metadata": {**metadata, "managedFields": [{**entry, "fieldsV1": nested}]}}
+    limit = sys.getrecursionlimit()
+    with standalone_api_server(tmp_path) as api_server, ExitStack() as stack:
+        stack.callback(sys.setrecursionlimit, limit)
+        sys.setrecursionlimit(limit + 1_200)
+        api_server.call("POST", "/api/v1/namespaces/default/secrets", secret)
+        create(api_server, "deep", "faunadb", podTemplates={"all": {"spec": nested}})
+        create(api_server, "good", "faunadb")
+        command = [
+            *(sys.executable, "-m", "fauna_operator", "run", f"--health-port={free_ports(1)[0]}"),
+            f"--kubeconfig={api_server.kubeconfig('program')}",
+        ]
+        operator = stack.enter_context(process(command, tmp_path / "operator.log"))
+
+        def is_decided() -> bool:
+            assert operator.poll() is None
+            status = api_server.call("GET", f"{CLUSTERS}/deep").get("status")
+            return "make it smaller" in str(status) and bool(api_server.call("GET", PVCS)["items"])
+
+        wait_for("the operator's decisions", is_decided, seconds_max=TIMEOUT_S, every=2.0)
