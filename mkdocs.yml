@@ -53,6 +53,7 @@ nav:
       - Run on Kubernetes:
           - how-to/install.md
           - how-to/size-volumes.md
+          - how-to/size-memory.md
           - how-to/scale.md
           - how-to/upgrade.md
           - how-to/lifecycle.md

@@ -42,6 +42,7 @@ from faunadb.disk.lmdb_engine import LmdbEngine  # noqa: E402
 from faunadb.disk.wal.format import Append, FrameFlag, FrameKind, encode_data, encode_frame  # noqa: E402
 from faunadb.net import frames  # noqa: E402
 from faunadb.node.member import TICK_S  # noqa: E402
+from faunadb.node.tenants.budget import MemoryBudget  # noqa: E402
 from faunadb.raft.entries import HardState, MemberId  # noqa: E402
 from faunadb.raft.events import Write  # noqa: E402
 from faunadb.raft.messages import decode_message, encode_message  # noqa: E402
@@ -291,6 +292,7 @@ def make_server_state(host: Host) -> ServerState:
             database, Authenticator("secret"), Streams(database, limits), KeySets(time.monotonic)
         ),
         limits,
+        MemoryBudget(),
         time.monotonic,
     )
 

@@ -253,7 +253,8 @@ spec:
                 resources:
                   description: >-
                     The CPU and memory of each member's container. Changing them starts a rolling
-                    update.
+                    update. A member divides its memory limit into budgets. With a limit below
+                    512Mi, large requests can get it killed.
                   type: object
                   default:
                     requests:
@@ -514,7 +515,7 @@ spec:
                     queryCacheEntries:
                       description: >-
                         The most compiled queries that each member caches. If omitted, only their
-                        memory is limited, to 1/32 of the member's memory limit.
+                        memory is limited, in proportion to the member's memory limit.
                       type: integer
                       minimum: 0
                       maximum: 1000000

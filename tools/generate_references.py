@@ -188,6 +188,9 @@ def metrics() -> Iterator[str]:
         "faunadb_cache_lookups": ("cache", "result"),
         "faunadb_certificate_expiry_timestamp_seconds": ("use", "fingerprint"),
         "faunadb_database_storage_bytes": ("database",),
+        "faunadb_memory_refusals": ("kind",),
+        "faunadb_memory_share_bytes": ("share",),
+        "faunadb_memory_used_bytes": ("share",),
     }
     yield _metric_table(render_metrics(member, member, member, member, member), member_labels)
     operator = Metrics()

@@ -4,18 +4,21 @@ A limit on the number of entries bounds nothing if one entry can take megabytes.
 cache therefore estimates the memory of each entry, and the estimate must not be too low.
 
 Functions of client-supplied text use `memoized`. They share one cache, `MEMO`, which the process
-sizes at startup (`server/process/memory.py`).
+sizes at startup (`server/process/memory.py`). It also sizes `CACHES`, which limits the sum of all
+caches.
 
 Note: `MEMO` is not locked. A process evaluates queries on one thread only.
 """
 
 import string
 import sys
+import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import wraps
 from typing import Any, Generic, TypeVar, TypeVarTuple
+from weakref import WeakSet
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -24,9 +27,36 @@ Arguments = TypeVarTuple("Arguments")
 CACHE_BYTES_DEFAULT = 32 * 1024 * 1024
 ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
 SPARED_MAX = 32  # an eviction spares one entry for each 32 in the cache, but at most 32
+KEPT_ENTRIES = 2  # that the sum never evicts; a query needs its schema and that of the root
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
 _BYTES_PER_TOKEN = 900  # a syntax node and the closures that it compiles to
 _DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
+
+
+class CacheTotal:
+    """A limit on the sum of the caches that the main thread has created. The largest shrinks."""
+
+    def __init__(self) -> None:
+        self.bytes_max = sys.maxsize
+        self.caches = WeakSet["SizedCache[Any, Any]"]()
+        self._added_bytes = 0  # since the last check
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(cache.size_bytes for cache in self.caches)
+
+    def added(self, size_bytes: int) -> None:
+        """Count a new entry, and enforce the limit whenever a 64th of it has been added."""
+        self._added_bytes += size_bytes
+        if self._added_bytes > self.bytes_max // 64:
+            self._added_bytes = 0
+            for cache in sorted(self.caches, key=lambda cache: -cache.size_bytes):
+                if (excess_bytes := self.size_bytes - self.bytes_max) <= 0:
+                    break
+                cache.give_up(excess_bytes)
+
+
+CACHES = CacheTotal()
 
 
 class SizedCache(Generic[K, V]):
@@ -40,12 +70,15 @@ class SizedCache(Generic[K, V]):
     rebuild it for every lookup. Values must not be None.
     """
 
-    __slots__ = ("_entries", "_entries_max", "bytes_max", "size_bytes")
+    __slots__ = ("__weakref__", "_entries", "_entries_max", "_total", "bytes_max", "size_bytes")
 
     def __init__(self, bytes_max: int, entries_max: int = sys.maxsize) -> None:
         self.bytes_max, self._entries_max = bytes_max, entries_max
         self.size_bytes = 0
         self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()  # least recent first
+        self._total = CACHES if threading.current_thread() is threading.main_thread() else None
+        if self._total is not None:
+            self._total.caches.add(self)
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -65,11 +98,12 @@ class SizedCache(Generic[K, V]):
         size_bytes += ENTRY_BYTES
         entries = self._entries
         if self.size_bytes + size_bytes > self.bytes_max or len(entries) >= self._entries_max:
-            for _ in range(min(SPARED_MAX, len(entries) // SPARED_MAX)):
-                entries.move_to_end(next(iter(entries)))
+            self._spare_oldest()
             self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
         entries[key] = value, size_bytes
         self.size_bytes += size_bytes
+        if self._total is not None:
+            self._total.added(size_bytes)
 
     def pop(self, key: K) -> V | None:
         entry = self._entries.pop(key, None)
@@ -84,6 +118,18 @@ class SizedCache(Generic[K, V]):
 
     def clear(self) -> None:
         self.shrink(0)
+
+    def give_up(self, size_bytes: int) -> None:
+        """Evict `size_bytes` for other caches, but keep the newest `KEPT_ENTRIES`."""
+        self._spare_oldest()
+        target_bytes = self.size_bytes - size_bytes
+        while self.size_bytes > target_bytes and len(self._entries) > KEPT_ENTRIES:
+            self.size_bytes -= self._entries.popitem(last=False)[1][1]
+
+    def _spare_oldest(self) -> None:
+        entries = self._entries
+        for _ in range(min(SPARED_MAX, len(entries) // SPARED_MAX)):
+            entries.move_to_end(next(iter(entries)))
 
     def _evict(self, size_bytes: int, count: int) -> None:
         entries = self._entries

@@ -24,9 +24,23 @@ MUTATIONS = (
     Mutation(
         name="response without a log entry skips leadership confirmation",
         file="node/leader/leader.py",
-        old="self.read_index.join(lambda confirmed: done(response if confirmed else NotLeader()))",
-        new="done(response)",
+        old="self.read_index.join(reply)",
+        new="reply(True)",
         test=f"{NODE}/leader/test_leader.py::test_response_without_log_entry_waits_for_leadership_confirmation",
+    ),
+    Mutation(
+        name="follower accepts entries however far its store is behind",
+        file="node/member.py",
+        old="len(message.block) > SMALL_BYTES and self._is_store_behind()",
+        new="False",
+        test=f"{NODE}/tenants/test_budget.py::test_follower_refuses_large_appends_while_its_store_is_behind",
+    ),
+    Mutation(
+        name="former leader keeps the memory of its proposals",
+        file="node/leader/proposals.py",
+        old="            self._release(entry)\n            _fail(",
+        new="            _fail(",
+        test=f"{NODE}/tenants/test_budget.py::test_refused_work_has_no_effect_and_all_memory_is_returned",
     ),
     Mutation(
         name="write replaced by an entry of another term is acknowledged",

@@ -23,6 +23,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
 from faunadb.node.requests import Caller, Cancel, FeedRequest, OpenedStream, Outcome, Query, Reply
 from faunadb.node.state.subscriptions import Subscriber, Subscriptions
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.store.history.changes import ORDINAL_MAX, KeyRange, collection_key_range
 from faunadb.store.keyspace.keys import document_prefix, suffix
 
@@ -138,13 +139,14 @@ class ServerThread:
         limits: Limits | None = None,
         tls: ssl.SSLContext | None = None,
         browsers: BrowserPolicy | None = None,
+        memory: MemoryBudget | None = None,
     ) -> None:
         self.database = FakeDatabase()
         self.tls = tls
         self.port = 0
         self.authenticator = Authenticator("secret")
         self.http_server: HttpServer
-        self._limits, self._browsers = limits, browsers
+        self._limits, self._browsers, self._memory = limits, browsers, memory
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -161,7 +163,7 @@ class ServerThread:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
         self.http_server = HttpServer(
-            self.database, self.authenticator, self._limits, self._browsers
+            self.database, self.authenticator, self._limits, self._browsers, memory=self._memory
         )
         self.port = await self.http_server.start("127.0.0.1", 0, self.tls)
         async with asyncio.TaskGroup() as group:
@@ -210,8 +212,9 @@ def running_server(
     limits: Limits | None = None,
     tls: ssl.SSLContext | None = None,
     browsers: BrowserPolicy | None = None,
+    memory: MemoryBudget | None = None,
 ) -> Iterator[ServerThread]:
-    server = ServerThread(limits, tls, browsers)
+    server = ServerThread(limits, tls, browsers, memory)
     server.start()
     try:
         yield server

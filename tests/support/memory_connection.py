@@ -8,6 +8,7 @@ from typing import Any
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.limits import Limits
 from faunadb.api.transport.server import HttpServer
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_server import FakeDatabase
 
 
@@ -69,17 +70,17 @@ class MemoryConnection:
 
 @contextlib.asynccontextmanager
 async def memory_server(
-    database: FakeDatabase, limits: Limits | None = None
+    database: FakeDatabase, limits: Limits | None = None, memory: MemoryBudget | None = None
 ) -> AsyncIterator[HttpServer]:
     """Yield a server that does not listen. Fails if it raises an exception or leaks a budget."""
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-    server = HttpServer(database, Authenticator("secret"), limits)
+    server = HttpServer(database, Authenticator("secret"), limits, memory=memory)
     yield server
     await server.close()
     state = server.state
     if errors:
         raise AssertionError(errors[0]["message"]) from errors[0].get("exception")
-    held = state.bodies_bytes, state.body_shares.used, state.input.anonymous_bytes
+    held = state.bodies_bytes, state.memory.client_bytes, state.input.anonymous_bytes
     assert (0, 0, 0, 0, 0) == (*held, state.unsent_bytes, state.requests_in_flight)
     assert 0 == state.streams.backlogs.used

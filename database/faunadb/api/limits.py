@@ -3,22 +3,25 @@
 from dataclasses import dataclass
 
 MIB = 1024 * 1024
+# What a TLS connection keeps after a large message (measured: 512 KiB in all after 100 KiB).
+GROWN_BUFFER_BYTES = 448 * 1024
 
 
 @dataclass(frozen=True)
 class Limits:
-    """Limits of the client port. Totals are per member, and times are in seconds."""
+    """Limits of the client port. Totals are per member, and times are in seconds.
+
+    `MemoryBudget` limits the memory of request bodies and unread responses.
+    """
 
     request_bytes_max: int = 8 * MIB  # Fauna's limit for a request body
     header_bytes_max: int = 32 * 1024  # ample for a secret and tracing headers
     connections_max: int = 4096
+    grown_connections_max: int = 4096  # TLS connections that may keep `GROWN_BUFFER_BYTES`
     requests_in_flight_max: int = 8192  # matches the router's limit
     requests_per_connection_max: int = 256  # HTTP/2 streams or pipelined HTTP/1.1 requests
-    bodies_bytes_max: int = 48 * MIB  # buffered request bodies of all connections
     small_request_bytes: int = 16 * 1024  # such bodies have a reserve and need no verified secret
     anonymous_bytes_max: int = 16 * MIB  # all connections that have not presented a valid secret
-    responses_bytes_max: int = 64 * MIB  # unsent responses of one HTTP/2 connection
-    unsent_bytes_max: int = 256 * MIB  # all connections; beyond it, slow readers are dropped
     resets_max: int = 1000  # cancelled streams of one HTTP/2 connection ("rapid reset")
     anonymous_frames_max: int = 1000  # HTTP/2 frames before the first valid secret
     query_s: float = 600.0  # caps the timeout that a client requests for a query

@@ -39,25 +39,32 @@ _OWN_FRAME_TYPES = frozenset({FrameType.FRAGMENT, FrameType.ACK, FrameType.PING,
 
 
 class _ByteQueue:
-    """A queue of bytes that does not copy them until they are taken."""
+    """A queue of bytes that does not copy them until they are taken.
+
+    Data that is added with `is_counted` is in `counted_bytes` until its last byte is taken.
+    """
 
     def __init__(self) -> None:
-        self._parts = deque[memoryview]()
-        self.size_bytes = 0
+        self._parts = deque[tuple[memoryview, int]]()
+        self.size_bytes = self.counted_bytes = 0
 
-    def add(self, data: bytes) -> None:
+    def add(self, data: bytes, *, is_counted: bool) -> None:
         if data:
-            self._parts.append(memoryview(data))
+            counted_bytes = len(data) if is_counted else 0
+            self._parts.append((memoryview(data), counted_bytes))
             self.size_bytes += len(data)
+            self.counted_bytes += counted_bytes
 
     def take(self, bytes_max: int) -> bytes | memoryview:
         """Remove and return up to `bytes_max` bytes."""
         taken = []
         while self._parts and bytes_max:
-            part = self._parts.popleft()
+            part, counted_bytes = self._parts.popleft()
             if len(part) > bytes_max:
-                self._parts.appendleft(part[bytes_max:])
+                self._parts.appendleft((part[bytes_max:], counted_bytes))
                 part = part[:bytes_max]
+            else:
+                self.counted_bytes -= counted_bytes
             taken.append(part)
             bytes_max -= len(part)
             self.size_bytes -= len(part)
@@ -104,6 +111,11 @@ class Channel(asyncio.Protocol):
         certificate: dict[str, Any] | None = self._transport.get_extra_info("peercert")
         return certificate
 
+    @property
+    def queued_node_bytes(self) -> int:
+        """The memory of the queued NODE frames. Queued log entries share the log's memory."""
+        return self._bulk.counted_bytes
+
     def set_authenticated(self) -> None:
         """Accept large frames and fragments from now on, and respond to pings."""
         self._is_authenticated = True
@@ -134,8 +146,8 @@ class Channel(asyncio.Protocol):
         if not self._bulk.size_bytes and len(frame) + len(rest) <= self._fragment_bytes():
             self._add_to_write(frame + rest)
         else:
-            self._bulk.add(frame)
-            self._bulk.add(rest)
+            self._bulk.add(frame, is_counted=kind is FrameType.NODE)
+            self._bulk.add(rest, is_counted=kind is FrameType.NODE)
         self._schedule_flush(urgent=True)
         return True
 

@@ -51,7 +51,14 @@ from faunadb.net.tls import (
 )
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
-from faunadb.raft.messages import AppendEntries, Heartbeat, Message, decode_message, encode_message
+from faunadb.raft.messages import (
+    AppendEntries,
+    Heartbeat,
+    Message,
+    decode_message,
+    encode_append_head,
+    encode_message,
+)
 
 _CLOSE_TIMEOUT_S = 1.0
 
@@ -244,14 +251,15 @@ class PeerNetwork:
         link = self._outbound.get(to)
         if link is None or not link.established or link.channel is None:
             return
-        body = encode_message(message)
         if isinstance(message, AppendEntries):
-            link.channel.send_bulk(FrameType.MESSAGE, b"", body)
+            link.channel.send_bulk(FrameType.MESSAGE, encode_append_head(message), message.block)
         else:
             # A heartbeat of round 0 only announces the commit index. A busy client usually writes
             # again soon, so let the heartbeat share a packet with that append.
             is_commit_notice = isinstance(message, Heartbeat) and message.round == 0
-            link.channel.send(FrameType.MESSAGE, body, urgent=not is_commit_notice)
+            link.channel.send(
+                FrameType.MESSAGE, encode_message(message), urgent=not is_commit_notice
+            )
 
     def send_node(self, to: MemberId, kind: int, body: bytes, *, is_bulk: bool = False) -> bool:
         link = self._outbound.get(to)
@@ -260,6 +268,11 @@ class PeerNetwork:
         if is_bulk:
             return link.channel.send_bulk(FrameType.NODE, bytes((kind,)), body)
         return link.channel.send(FrameType.NODE, bytes((kind,)) + body)
+
+    def queued_node_bytes(self) -> int:
+        """Return the memory of the queued bulk messages that are not Raft's."""
+        channels = (link.channel for link in self._outbound.values())
+        return sum(channel.queued_node_bytes for channel in channels if channel is not None)
 
     def flush(self) -> None:
         """Write the urgent messages now, instead of in the next iteration of the event loop."""

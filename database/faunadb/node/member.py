@@ -45,6 +45,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
 from faunadb.node.state.reads import LocalReads
 from faunadb.node.tenants.admission import TenantAdmission
+from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
@@ -100,7 +101,9 @@ class Member:
         clock: Clock,
         random: Random,
         saved_time: SteadyTime | None = None,
+        memory: MemoryBudget | None = None,
     ) -> None:
+        self.memory = memory = memory or MemoryBudget()
         self.on_audited: Callable[[Entry], None] = lambda _: None  # see `node/audit.py`
         self.identity, self.own_id = identity, identity.member_id
         self.core, self.state = core, state
@@ -109,10 +112,10 @@ class Member:
         cluster_clock = ClusterClock(core, clock, saved_time)
 
         self.readiness = Readiness()
-        self.tenant_admission = TenantAdmission()
+        self.tenant_admission = TenantAdmission(memory)
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
         self.callers = Callers(state, engine, clock)
-        self.reads = LocalReads(state, self.callers, engine, workers, clock)
+        self.reads = LocalReads(state, self.callers, engine, workers, clock, memory=memory)
         self.leadership = Leadership(
             core=core,
             state=state,
@@ -121,9 +124,10 @@ class Member:
             clock=clock,
             cluster_clock=cluster_clock,
             admission=self.disk_admission,
+            memory=memory,
         )
         self._messenger = Messenger(core, peers, clock)
-        self._forwarded = ForwardedWrites(self.leadership, self._messenger)
+        self._forwarded = ForwardedWrites(self.leadership, self._messenger, memory)
         self.router = Router(
             leadership=self.leadership,
             reads=self.reads,
@@ -227,6 +231,8 @@ class Member:
         """Handle a Raft message from an authenticated peer, whose data directory has `nonce`."""
         if not (isinstance(message, AppendEntries) and message.block):
             self._effects.step(Received(message, nonce))
+        elif len(message.block) > SMALL_BYTES and self._is_store_behind():
+            self.memory.refusals[Refusal.APPEND] += 1
         elif self.disk_admission.may_append(cost := append_cost(message.block)):
             # Otherwise the entries count as lost, and the leader sends them again.
             self._effects.step(Received(message, nonce))
@@ -246,7 +252,7 @@ class Member:
         match message:
             case Forward() | ForwardBatch():
                 forwards = [message] if isinstance(message, Forward) else message.messages
-                self._forwarded.received(sender, forwards, self._clock.monotonic_s())
+                self._forwarded.received(sender, forwards, len(body), self._clock.monotonic_s())
             case CancelForward(call):
                 self._forwarded.cancel(sender, call)
             case Forwarded() | ForwardedBatch():
@@ -337,8 +343,20 @@ class Member:
         )
         self.readiness.update(sample, self._clock.monotonic_s())
 
+    def _is_store_behind(self) -> bool:
+        """Return whether the committed entries that wait for the store exceed the backlog.
+
+        A follower acknowledges entries before it applies them, so a slow store would otherwise let
+        them accumulate. They drain without further messages, so refusing more cannot deadlock.
+        """
+        return (
+            self.state.is_backlogged
+            and self.state.unstored_bytes + self.core.unapplied_bytes > self.memory.backlog_bytes
+        )
+
     def _pace_apply(self) -> None:
         """Pause or resume the delivery of committed entries, to match the speed of the store."""
+        self.memory.count_unstored(self.state.unstored_bytes)
         if self.state.is_backlogged != self._is_apply_paused:
             self._is_apply_paused = not self._is_apply_paused
             self._effects.step(ApplyPaused(self._is_apply_paused))

@@ -285,6 +285,12 @@ class Core:
             return ()
         return tuple(log.between(index, min(end, log.batch_end(index + 1, bytes_max))))
 
+    @property
+    def unapplied_bytes(self) -> int:
+        """The size of the committed entries in memory that the state machine has not received."""
+        log = self._s.log
+        return sum(len(e.raw) for e in log.between(max(log.emitted, log.base.index), log.commit))
+
     def entries_after(self, index: Index) -> tuple[Entry, ...]:
         """Return all entries after `index`, none of which may have been evicted."""
         return tuple(self._s.log.between(index, self._s.log.last.index))

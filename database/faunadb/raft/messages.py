@@ -208,6 +208,7 @@ Message = (
     | TimeoutNow
 )
 
+_EMPTY_BINARY, _BINARY_32 = b"\xc4\x00", b"\xc6"  # in MessagePack
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
@@ -217,6 +218,12 @@ def encode_message(message: Message) -> bytes:
     encoded = _encoder.encode(message)
     assert len(encoded) <= MESSAGE_BYTES_MAX, "the message exceeds MESSAGE_BYTES_MAX"
     return encoded
+
+
+def encode_append_head(message: AppendEntries) -> bytes:
+    """Encode `message` up to its block, which must follow. The block is then not copied."""
+    head = _encoder.encode(msgspec.structs.replace(message, block=b""))
+    return head.removesuffix(_EMPTY_BINARY) + _BINARY_32 + len(message.block).to_bytes(4, "big")
 
 
 def decode_message(data: bytes | memoryview) -> Message:

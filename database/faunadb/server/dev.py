@@ -25,6 +25,7 @@ from faunadb.server.database import MemberDatabase
 from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import USAGE, fail
 from faunadb.server.process.log import Logger
+from faunadb.server.process.memory import current_plan
 from faunadb.server.runtime import RunningMember
 from faunadb.server.settings import Address, MemberSettings, Tuning
 
@@ -108,17 +109,28 @@ async def run_dev(settings: MemberSettings, secret: str, on_ready: Callable[[str
     started_s = time.monotonic()
     if warning := exposure_warning(settings, secret):
         click.echo(warning, err=True)
+    plan = current_plan()
+    memory = plan.budget()
     limits = Limits(
-        connections_max=claim_descriptors().client, jwks_allowed=settings.tuning.jwks_allowed
+        connections_max=claim_descriptors().client,
+        streams_changes_max=plan.stream_changes_max,
+        jwks_allowed=settings.tuning.jwks_allowed,
     )
     opener = DirectoryOpener(settings)
     enable_crash_marker(opener.path)
     running = RunningMember(
-        settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None
+        settings,
+        opener,
+        opener.open() or opener.bootstrap(),
+        NoPeers(),
+        transfer=None,
+        memory=memory,
     )
     database = MemberDatabase("http", settings.client_listen.port)
     audit = Logger(settings.log_format, settings.name).audit
-    http_server = HttpServer(database, Authenticator(secret), limits, browsers, audit)
+    http_server = HttpServer(
+        database, Authenticator(secret), limits, browsers, audit, memory=memory
+    )
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

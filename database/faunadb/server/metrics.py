@@ -18,7 +18,7 @@ from prometheus_client.core import (
 )
 
 from faunadb.api.transport.server_state import ServerState
-from faunadb.cache import MEMO
+from faunadb.cache import CACHES, MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import DiskReport
@@ -100,6 +100,7 @@ class _Collector:
             yield from _storage_metrics(self._running)
             yield from _tenant_metrics(self._running)
             yield from _background_metrics(self._running)
+            yield from _memory_metrics(self._running)
 
 
 class _RootSecretCollector:
@@ -173,6 +174,38 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
         "Indexes that were built with another collation version and must be rebuilt.",
         len(running.collation.mismatches),
     )
+
+
+def _memory_metrics(running: RunningMember) -> Iterator[Metric]:
+    budget = running.node.member.memory
+    shares = GaugeMetricFamily(
+        "faunadb_memory_share_bytes",
+        "The parts into which the member divides its memory limit.",
+        labels=["share"],
+    )
+    used = GaugeMetricFamily(
+        "faunadb_memory_used_bytes",
+        "Memory counted in the shares `clients` and `caches`. For `raft`, the unstored writes.",
+        labels=["share"],
+    )
+    refusals = CounterMetricFamily(
+        "faunadb_memory_refusals",
+        "Requests, results, writes, unread responses and appends that did not fit in memory.",
+        labels=["kind"],
+    )
+    in_use = {
+        "clients": budget.client_bytes,
+        "caches": CACHES.size_bytes,
+        "raft": budget.backlog.used,
+    }
+    for family, values in (
+        (shares, running.memory_plan.shares.items()),
+        (used, in_use.items()),
+        (refusals, budget.refusals.items()),
+    ):
+        for label, value in values:
+            family.add_metric([str(label)], float(value))
+        yield family
 
 
 def _tenant_metrics(running: RunningMember) -> Iterator[Metric]:

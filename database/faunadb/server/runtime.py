@@ -17,7 +17,7 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 
-from faunadb.cache import MEMO
+from faunadb.cache import CACHES, MEMO
 from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
@@ -30,6 +30,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import Caller
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
@@ -40,7 +41,13 @@ from faunadb.server.monitoring.audit_log import AuditWriter
 from faunadb.server.monitoring.collation_check import CollationCheck
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.process.log import InternalErrorLog, Logger
-from faunadb.server.process.memory import cache_bytes_max, configure_collector, worker_limits
+from faunadb.server.process.memory import (
+    LIMIT_BYTES_MIN,
+    MIB,
+    MemoryPlan,
+    configure_collector,
+    current_plan,
+)
 from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
@@ -70,11 +77,13 @@ class RunningMember:
         peers: Peers,
         transfer: Transfer | None,
         *,
+        memory: MemoryBudget,
         flush_peers: Callable[[], None] = lambda: None,
     ) -> None:
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.settings, (self.directory, restored) = settings, opened
-        identity = self.directory.identity
+        identity, plan = self.directory.identity, current_plan()
+        self.memory_plan = plan
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
         logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
@@ -86,16 +95,18 @@ class RunningMember:
             self._worker_state,
             clock,
             self._act,
-            workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
+            workers_max=plan.workers_count,
             ended=self._release_stale_readers,
             crashed=self._on_worker_crash,
+            memory=memory,
         )
-        self.engine = _create_engine(settings, key, incarnation, logger)
+        self.engine = _create_engine(settings, key, incarnation, logger, plan)
         self.state = AppliedState(
             self.directory.state,
             clock,
             process,
             change_cache_keys=settings.tuning.change_cache_keys,
+            conflict_window_bytes=plan.conflict_window_bytes,
         )
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -122,6 +133,7 @@ class RunningMember:
             clock=clock,
             random=random,
             saved_time=self._time_keeper.load(),
+            memory=memory,
         )
         member.leadership.is_background_paused = settings.tuning.pause_background_work
         self._audit_writer = AuditWriter(logger.audit)
@@ -143,11 +155,18 @@ class RunningMember:
             act=self._act,
             on_fatal=self.fatal,
             log_mib_min=settings.tuning.snapshot_log_mib,
+            log_memory_bytes=self.memory_plan.log_memory_bytes,
         )
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
         configure_collector()
+        if (limit_bytes := self.memory_plan.limit_bytes) < LIMIT_BYTES_MIN:
+            message = (
+                f"the memory limit is {limit_bytes // MIB} MiB, so large requests can get this "
+                f"member killed; raise it to at least {LIMIT_BYTES_MIN // MIB} MiB"
+            )
+            self.logger.event("memory_limit_too_low", level="warning", message=message)
         async with asyncio.TaskGroup() as group:
             self.node.start()
             group.create_task(self.workers.run())
@@ -277,10 +296,10 @@ def _core_config(settings: MemberSettings) -> CoreConfig:
 
 
 def _create_engine(
-    settings: MemberSettings, key: bytes, incarnation: bytes, logger: Logger
+    settings: MemberSettings, key: bytes, incarnation: bytes, logger: Logger, plan: MemoryPlan
 ) -> QueryEngine:
-    """Return the member's query engine, and size the caches of compiled code."""
-    MEMO.bytes_max = cache_bytes_max()
+    """Return the member's query engine, and size the caches."""
+    CACHES.bytes_max, MEMO.bytes_max = plan.shares["caches"], plan.cache_bytes_max
     return QueryEngine(
         key,
         incarnation,

@@ -44,9 +44,8 @@ from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
 from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import (
     configure_malloc,
-    encrypted_connections_max,
+    current_plan,
     trim_heap_periodically,
-    unsent_bytes_max,
 )
 from faunadb.server.root_secrets import InvalidRootSecrets, RootSecrets, read_root_secrets
 from faunadb.server.runtime import RunningMember
@@ -89,17 +88,20 @@ class MemberServer:
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
         clients_max, self._internal_connections_max = claim_descriptors()
+        plan = current_plan()
         if credentials.api_server is not None:
-            clients_max = min(clients_max, encrypted_connections_max())
+            clients_max = min(clients_max, plan.tls_connections_max)
         tuning = settings.tuning
         limits = Limits(
             connections_max=clients_max,
+            grown_connections_max=plan.grown_connections_max,
+            anonymous_bytes_max=plan.anonymous_bytes_max,
             query_s=tuning.query_timeout_s,
             idle_s=tuning.idle_timeout_s,
             connection_age_s=tuning.max_connection_age_s,
             jwks_allowed=tuning.jwks_allowed,
             allows_http2=settings.allows_http2,
-            unsent_bytes_max=unsent_bytes_max(Limits.unsent_bytes_max),
+            streams_changes_max=plan.stream_changes_max,
         )
         self._http_server = HttpServer(
             self._database,
@@ -112,6 +114,7 @@ class MemberServer:
                 has_console=settings.has_console,
             ),
             self._log.audit,
+            memory=plan.budget(),
         )
         http_state = self._http_server.state
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
@@ -235,6 +238,8 @@ class MemberServer:
             ),
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
+        memory = self._http_server.state.memory
+        memory.watch(network.queued_node_bytes)
         await self._root_secrets.start_recording()
         running = self._context.running = RunningMember(
             self._settings,
@@ -242,6 +247,7 @@ class MemberServer:
             opened,
             network,
             self._context.send_snapshot,
+            memory=memory,
             flush_peers=network.flush,
         )
         running.node.member.readiness.on_change = self._on_serving_changed

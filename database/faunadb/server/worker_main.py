@@ -38,11 +38,17 @@ from faunadb.node.workers.protocol import (
     Job,
     JobResult,
     decode_job,
-    encode_frame,
+    encode_result,
     split_result,
 )
 from faunadb.server.process.log import InternalErrorLog, Logger
-from faunadb.server.process.memory import configure_collector, worker_limits
+from faunadb.server.process.memory import (
+    MIB,
+    configure_collector,
+    configure_malloc,
+    current_plan,
+    trim_heap,
+)
 from faunadb.server.process.system import SystemClock, SystemRandom, die_with_parent
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
@@ -57,7 +63,8 @@ _OUT_OF_MEMORY = "The query exceeded the memory limit. Process less data per que
 def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
     """Evaluate jobs until standard input is closed. The input starts with the cursor key."""
     die_with_parent(parent)
-    bytes_max = worker_limits(len(os.sched_getaffinity(parent))).bytes_max
+    configure_malloc()  # the limit also counts the heap that a growing buffer has left behind
+    bytes_max = current_plan(parent).worker_bytes_max
     data_bytes_max = STACK_BYTES_DEEP + bytes_max
     MEMO.bytes_max = bytes_max // 2  # while a job runs; it must not compile its code repeatedly
     resource.setrlimit(resource.RLIMIT_DATA, (data_bytes_max, data_bytes_max))
@@ -123,23 +130,29 @@ class _Worker:
         sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
             self.needs_supervision.set()
-            job = decode_job(source.read(LENGTH.unpack(header)[0]))
-            try:
-                done = self._evaluate(job)
-            except MemoryError:
-                done = _error_result(InvalidRequest(_OUT_OF_MEMORY), is_exhausted=True)
-            except FaunaError as error:
-                done = _error_result(error)
-            except UnsupportedFormat:
-                raise  # the state is intact, and must not be rebuilt
-            except Corrupt as error:
-                done = JobResult(damage=error.detail)
-            sink.write(encode_frame(done))
+            parts = self._answer(decode_job(source.read(LENGTH.unpack(header)[0])))
+            if sum(map(len, parts)) > MIB:
+                trim_heap()  # the member is about to make copies of the result
+            sink.writelines(parts)
             sink.flush()
-            del job, done
+            del parts
             MEMO.shrink(_CACHE_BYTES_MAX)
             self._schemas.shrink(_CACHE_BYTES_MAX)
             self.needs_supervision.clear()
+
+    def _answer(self, job: Job) -> tuple[bytes | bytearray, ...]:
+        """Return the encoded result of a job."""
+        try:
+            return encode_result(self._evaluate(job))
+        except MemoryError:
+            done = _error_result(InvalidRequest(_OUT_OF_MEMORY), is_exhausted=True)
+        except FaunaError as error:
+            done = _error_result(error)
+        except UnsupportedFormat:
+            raise  # the state is intact, and must not be rebuilt
+        except Corrupt as error:
+            done = JobResult(damage=error.detail)
+        return encode_result(done)
 
     def _evaluate(self, job: Job) -> JobResult:
         kv, clock = self._open(job.state), SystemClock()

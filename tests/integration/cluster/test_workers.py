@@ -25,6 +25,7 @@ from faunadb.errors import (
 )
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Query
+from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.jobs import JobTooSlow
 from faunadb.node.workers.pool import WorkerPool, worker_cpus
@@ -35,6 +36,7 @@ from faunadb.node.workers.protocol import (
     decode_job,
     decode_result,
     encode_frame,
+    encode_result,
     join_result,
     split_result,
 )
@@ -73,6 +75,7 @@ class Pool:
 
     def __init__(self, root: Path, command: list[str] | None = None) -> None:
         self.clock, self.state, self.exits = SystemClock(), STATE, 0
+        self.memory = MemoryBudget()
         command = command or worker_command(root)
         self.pool = WorkerPool(
             command,
@@ -83,6 +86,7 @@ class Pool:
             workers_max=2,
             ended=self._on_exit,
             crashed=lambda: None,
+            memory=self.memory,
         )
 
     @staticmethod
@@ -180,6 +184,32 @@ def test_oversized_read_result_stays_in_the_worker(root: Path) -> None:
     asyncio.run(run())
 
 
+def test_large_result_waits_in_its_worker_for_memory(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If the wait ends, the query gets 429 and the worker remains usable."""
+    large = 'Array.sequence(0, 20).fold("x", (s, _) => s + s)'
+
+    async def run() -> None:
+        async with running(Pool(root)) as pool:
+            memory, checks = pool.memory, list[None]()
+            memory.clients.take((), memory.large_bytes)
+            monkeypatch.setattr("faunadb.node.workers.pool.RESULT_WAIT_S", 0.0)
+            assert isinstance(await pool.read(large), TooManyPending)
+            assert 199_990_000 == await pool.read(LONG)
+
+            monkeypatch.setattr("faunadb.node.workers.pool.RESULT_WAIT_S", TIMEOUT_S)
+            memory.watch(lambda: checks.append(None) or 0)  # type: ignore[func-returns-value]
+            waiting = asyncio.ensure_future(pool.read(large))
+            await until(lambda: len(checks) > 3)
+            assert not waiting.done()
+            memory.clients.release((), memory.large_bytes)
+            assert "x" * 2**20 == await waiting
+            assert (0, 0, 1) == (pool.exits, memory.clients.used, memory.refusals[Refusal.RESULT])
+
+    asyncio.run(run())
+
+
 def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
     """The pool keeps working after a query exceeds the memory limit."""
 
@@ -206,6 +236,18 @@ def test_large_effects_survive_the_transfer_in_parts() -> None:
     with pytest.raises(StopIteration) as end:
         next(steps)
     assert result == end.value.value
+
+
+@pytest.mark.parametrize("data", [b"", b"\xc4\x00", b"x" * 70_000], ids=len)
+def test_result_is_encoded_without_a_copy_of_its_data(data: bytes) -> None:
+    for status in range(100, 600):
+        result = JobResult(QueryResponse(status, data, "", 0, 0))
+        parts = encode_result(result)
+        frame = b"".join(parts)
+
+        assert parts[1] is data
+        assert len(frame) - 4 == int.from_bytes(frame[:4], "little")
+        assert result == decode_result(frame[4:])
 
 
 def test_invalid_request_does_not_restart_worker(root: Path) -> None:

@@ -20,6 +20,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, Outcome, Query
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
 from faunadb.node.workers.protocol import Job
 from faunadb.ports import Identity, LogRestart, SpaceVerdict, WriteCost
@@ -251,6 +252,7 @@ class Host:
             snapshots=self.snapshots,
             clock=self.clock,
             random=rng,
+            memory=cluster.make_memory(),
         )
 
     # The `Peers` port
@@ -354,6 +356,7 @@ class Cluster:
     now_s: float = 0.0
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
+    make_memory: Callable[[], MemoryBudget] = MemoryBudget
     on_internal_error: Callable[[Exception], object] = (
         reraise  # receives internal errors of the query engine
     )

@@ -31,6 +31,10 @@ class Limit:
         lines = [line for file in files if file.exists() for line in file.read_text().splitlines()]
         return int(dict(line.split() for line in lines)[name])
 
+    def anonymous_bytes(self) -> int:
+        """Return the memory in use that the kernel cannot reclaim, unlike the page cache."""
+        return self.counter("anon" if (self.path / "memory.max").exists() else "total_rss")
+
 
 def memory_limit(limit_bytes: int) -> contextlib.AbstractContextManager[Limit]:
     return _limit(limit_bytes, "memory.max", "memory.limit_in_bytes")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import faunadb
-from faunadb.cache import ENTRY_BYTES, MEMO, Memo, SizedCache, code_bytes
+from faunadb.cache import ENTRY_BYTES, MEMO, CacheTotal, Memo, SizedCache, code_bytes
 from faunadb.fql.compile import compile_query
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
@@ -140,3 +140,19 @@ def test_language_has_no_cache_that_is_bounded_only_in_entries() -> None:
 
     of_the_library = {"definition_type", "_parsed"}  # system collections and built-in signatures
     assert {"_cipher", "type_names", "_unicode_ranges", "global_members", *of_the_library} == found
+
+
+def test_largest_caches_shrink_to_the_limit_of_their_sum(monkeypatch: pytest.MonkeyPatch) -> None:
+    total = CacheTotal()
+    total.bytes_max = 4 * MIB
+    monkeypatch.setattr("faunadb.cache.CACHES", total)
+    quiet, *busy = (SizedCache[int, int](3 * MIB) for _ in range(5))
+    for key in range(50):
+        quiet.put(key, key, 1000)
+
+    for key in range(4000):
+        busy[key % 4].put(key, key, 10_000)
+        assert total.size_bytes <= 4 * MIB * 65 // 64
+
+    assert 50 == len(quiet)
+    assert min(cache.size_bytes for cache in busy) > MIB // 2

@@ -33,6 +33,7 @@ from faunadb.api.responses import (
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
 from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.known_heads import Shape
+from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 from faunadb.api.transport.upload import HEADER_OVERHEAD_BYTES, Upload
@@ -451,7 +452,11 @@ class Http1:
         self._responding = False
         if self._transport.is_closing():
             return
-        keep = keep_alive and not response.close
+        body = b"" if method == "HEAD" else response.body
+        is_large = len(body) > PIECE_BYTES  # then it is not copied to join the head
+        if is_large:
+            self._intake.buffers_grew()
+        keep = keep_alive and not response.close and not self._intake.must_reconnect
         keep = keep and not self._state.wants_reconnect(self._connected_s)
         keep = keep and not (self._eof_received and not self._queue)
         self._transport.write(
@@ -461,9 +466,11 @@ class Http1:
                 len(response.body),
                 b"traceparent: %b\r\n" % trace if trace else b"",
                 b"" if keep else b"connection: close\r\n",
-                b"" if method == "HEAD" else response.body,
+                b"" if is_large else body,
             )
         )
+        if is_large:
+            self._transport.write(body)
         self._probed_bytes = 0
         self._count_unsent()
         self._idle_since_s = self._state.now_s()
@@ -481,7 +488,7 @@ class Http1:
         if waiting or self._unsent_bytes:
             self._intake.count_unsent(waiting - self._unsent_bytes)
             self._unsent_bytes = waiting
-            if waiting > self._limits.header_bytes_max and self._intake.has_too_much_unsent:
+            if waiting > self._limits.header_bytes_max and self._intake.must_drop_unsent():
                 self._transport.abort()
 
     def _close(self, linger_s: float) -> None:

@@ -36,6 +36,7 @@ from faunadb.api.responses import (
 )
 from faunadb.api.transport.frame_scanner import FRAME_BYTES_MAX, FrameScanner
 from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.paced_transport import PIECE_BYTES
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 from faunadb.api.transport.upload import Upload
@@ -364,7 +365,7 @@ class Http2:
 
     def _respond(self, stream_id: int, stream: _Stream, response: Response) -> None:
         request, stream.request = stream.request, _NO_REQUEST
-        if self._state.wants_reconnect(self._connected_s):
+        if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:
             self._ask_to_reconnect()
         if self._closed:
             return
@@ -479,9 +480,8 @@ class Http2:
             self._close(ErrorCode.ENHANCE_YOUR_CALM)
 
     def _has_too_much_unsent(self) -> bool:
-        limits, too_many = self._limits, self._intake.has_too_much_unsent
-        limit_bytes = limits.header_bytes_max if too_many else limits.responses_bytes_max
-        return self._unsent_bytes + self._backlog_bytes > limit_bytes
+        has_backlog = self._unsent_bytes + self._backlog_bytes > self._limits.header_bytes_max
+        return has_backlog and self._intake.must_drop_unsent()
 
     def _count_unsent(self, unsent_bytes: int) -> None:
         self._intake.count_unsent(unsent_bytes - self._unsent_bytes)
@@ -491,6 +491,8 @@ class Http2:
         """Write the output unless it is held, and account for what the socket has not accepted."""
         if self._output and not self._holding:
             data, self._output = b"".join(self._output), []
+            if len(data) > PIECE_BYTES:
+                self._intake.buffers_grew()
             if not self._transport.is_closing():
                 self._transport.write(data)
         backlog_bytes = self._transport.get_write_buffer_size() + sum(map(len, self._output))
@@ -596,7 +598,7 @@ class Http2:
             began_s = stream.answered_early_s if stream.upload is None else stream.upload.began_s
             if began_s is not None and began_s < late_s:
                 self._reset(stream_id, ErrorCode.CANCEL)
-        if self._state.wants_reconnect(self._connected_s):
+        if self._state.wants_reconnect(self._connected_s) or self._intake.must_reconnect:
             self._ask_to_reconnect()
         self._flush()
         idle = now_s - self._idle_since_s > self._limits.idle_s or self._state.draining

@@ -17,6 +17,8 @@ from collections.abc import Callable
 from time import monotonic
 from typing import Protocol
 
+from faunadb.api.limits import GROWN_BUFFER_BYTES, Limits
+from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
 
@@ -25,6 +27,7 @@ AUTHENTICATED_SLICE_S = 0.02
 ANONYMOUS_SLICE_S = 0.005
 REST_S_MAX = 0.05
 BACKLOG_BYTES_MAX = 16 * 1024  # with more unparsed input, the socket is not read
+_GROWING_READ_BYTES = 32 * 1024  # two TLS records
 
 
 class Parser(Protocol):
@@ -122,15 +125,15 @@ class Lane:
 class InputBudgets:
     """The parsing time of all connections, the memory of anonymous ones, and tenants' shares."""
 
-    def __init__(
-        self, anonymous_bytes_max: int, connections_max: int, unsent_bytes_max: int
-    ) -> None:
-        self.connections, self.unsent = Shares(connections_max), Shares(unsent_bytes_max)
+    def __init__(self, limits: Limits, memory: MemoryBudget) -> None:
+        self.connections, self.memory = Shares(limits.connections_max), memory
+        self.grown_connections_left = limits.grown_connections_max
+        self.unsent_bytes = 0
         self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
         self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
         self.anonymous_bytes = 0
         self.dropped_total = 0
-        self._anonymous_bytes_max = anonymous_bytes_max
+        self._anonymous_bytes_max = limits.anonymous_bytes_max
         self._held: dict[Intake, int] = {}
 
     def record(self, intake: "Intake", held_bytes: int) -> None:
@@ -147,6 +150,7 @@ class Intake:
     """The unparsed input of one connection. It alone pauses and resumes reading from the socket.
 
     `request_bytes` is the memory of the requests that began while the connection was anonymous.
+    `must_reconnect` means that the connection holds memory that only closing it can free.
     """
 
     def __init__(
@@ -168,33 +172,61 @@ class Intake:
         self._holds: set[object] = set()
         self._after_input: Callable[[], None] | None = None
         self._is_queued = self._is_paused = self._is_closed = False
+        self._has_grown = self.must_reconnect = False
 
     def authenticate(self, tenant: TenantPath = ()) -> None:
         """Record that a request on this connection had a valid secret of `tenant`."""
         if self.is_authenticated or self._is_closed:
             return
         budgets = self._budgets
-        budgets.unsent.release(self.tenant, self._unsent_bytes)
-        budgets.unsent.take(tenant, self._unsent_bytes)
+        budgets.memory.clients.release(self.tenant, self._unsent_bytes)
+        budgets.memory.clients.take(tenant, self._unsent_bytes)
         self.tenant = tenant
         if not tenant or budgets.connections.allows(tenant, 1):
             budgets.connections.take(tenant, 1)
             self.is_authenticated, self._lane = True, budgets.authenticated_lane
             self._on_authenticated()
+            if self._has_grown:
+                self._count_buffers()
             self.measure()
+
+    def buffers_grew(self) -> None:
+        """Record that a large message has enlarged the connection's TLS buffers for good."""
+        if self._has_grown or self._is_closed or not self._transport.get_extra_info("sslcontext"):
+            return
+        self._has_grown = True
+        if not self.is_authenticated:
+            self.measure()
+            return
+        self._count_buffers()
+        if self.must_reconnect and self.must_drop_unsent():
+            self.abort()
+
+    def _count_buffers(self) -> None:
+        """Use the allowance for grown buffers, or else charge them to the tenant until closing."""
+        self.must_reconnect = not self._budgets.grown_connections_left
+        if self.must_reconnect:
+            self.count_unsent(GROWN_BUFFER_BYTES)
+        else:
+            self._budgets.grown_connections_left -= 1
 
     def count_unsent(self, more_bytes: int) -> None:
         """Record a change in the response bytes that the client has not read."""
         self._unsent_bytes += more_bytes
-        self._budgets.unsent.take(self.tenant, more_bytes)
+        self._budgets.unsent_bytes += more_bytes
+        self._budgets.memory.clients.take(self.tenant, more_bytes)
 
-    @property
-    def has_too_much_unsent(self) -> bool:
-        """Whether the connection's tenant is over its share of the unread responses."""
-        return not self._budgets.unsent.allows(self.tenant, 0)
+    def must_drop_unsent(self) -> bool:
+        """Return whether the tenant's unread responses exceed its share, and count the refusal."""
+        memory = self._budgets.memory
+        is_over = not memory.fits_unread(self.tenant)
+        memory.refusals[Refusal.UNREAD_RESPONSE] += is_over
+        return is_over
 
     def received(self, data: bytes) -> None:
         """Parse `data` now or in later turns."""
+        if len(data) > _GROWING_READ_BYTES:
+            self.buffers_grew()
         if self._is_closed:
             return
         self._data, self._at = self._data[self._at :] + data, 0
@@ -259,6 +291,7 @@ class Intake:
         held_bytes = self.request_bytes
         if not self.is_authenticated and self.parser is not None:
             held_bytes += len(self._data) + self.parser.buffered_bytes
+            held_bytes += self._has_grown * GROWN_BUFFER_BYTES
         self._budgets.record(self, held_bytes)
 
     def abort(self) -> None:
@@ -270,6 +303,10 @@ class Intake:
         """Discard the unparsed input of a closed connection."""
         if self.is_authenticated and not self._is_closed:
             self._budgets.connections.release(self.tenant, 1)
+            if self.must_reconnect:
+                self.count_unsent(-GROWN_BUFFER_BYTES)
+            else:
+                self._budgets.grown_connections_left += self._has_grown
         self._is_closed, self._data, self._after_input = True, b"", None
         self.parser = None
         self._holds.clear()

@@ -25,6 +25,7 @@ from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.paced_transport import PacedTransport
 from faunadb.api.transport.server_state import ServerState
 from faunadb.net.listener import Listener, OnAuthenticated
+from faunadb.node.tenants.budget import MemoryBudget
 
 _SWEEP_S = 1.0
 # A member that cannot serve keeps its streams until load balancers have had time to remove it,
@@ -46,6 +47,8 @@ class HttpServer:
         limits: Limits | None = None,
         browsers: BrowserPolicy | None = None,
         audit: Audit = no_audit,
+        *,
+        memory: MemoryBudget | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         limits = limits or Limits()
@@ -59,7 +62,7 @@ class HttpServer:
             browsers=browsers,
             audit=audit,
         )
-        self.state = ServerState(routes, limits, self._loop.time)
+        self.state = ServerState(routes, limits, memory or MemoryBudget(), self._loop.time)
         self._connections: set[_Connection] = set()
         self._server: Listener | None = None
         self._sweeper: asyncio.TimerHandle | None = None

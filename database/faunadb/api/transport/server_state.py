@@ -18,7 +18,7 @@ from faunadb.cache import Memo
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 from faunadb.node.requests import caller_bytes
-from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.budget import MemoryBudget
 
 THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
 TENANTS_CACHED_BYTES_MAX = 4 * 1024 * 1024
@@ -27,14 +27,14 @@ TENANTS_CACHED_BYTES_MAX = 4 * 1024 * 1024
 class ServerState:
     """Tracks in-flight requests and buffered bytes. `now_s` is the loop's monotonic clock."""
 
-    def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
-        self.limits, self.now_s = limits, now_s
+    def __init__(
+        self, routes: Routes, limits: Limits, memory: MemoryBudget, now_s: Callable[[], float]
+    ) -> None:
+        self.limits, self.memory, self.now_s = limits, memory, now_s
         self._routes, self.gate, self.failures = routes, routes.gate, routes.failures
         self.exports = routes.exports
         self.imported_records = routes.imports.totals
-        self.input = InputBudgets(
-            limits.anonymous_bytes_max, limits.connections_max, limits.unsent_bytes_max
-        )
+        self.input = InputBudgets(limits, memory)
         self.known_heads = KnownHeads(limits.header_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
@@ -44,7 +44,6 @@ class ServerState:
         self.bodies_bytes = 0  # reserved by `Upload`
         # Every sweep clears it.
         self.tenants = Memo(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
-        self.body_shares = Shares(limits.bodies_bytes_max)  # of tenants other than the root secret
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500
         self.durations = Histogram()
@@ -107,7 +106,7 @@ class ServerState:
     @property
     def unsent_bytes(self) -> int:
         """The response bytes that clients have not read yet."""
-        return self.input.unsent.used
+        return self.input.unsent_bytes
 
     @property
     def streams(self) -> Streams:

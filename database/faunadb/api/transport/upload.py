@@ -14,6 +14,7 @@ from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.errors import FaunaError
 from faunadb.node.requests import Caller
+from faunadb.node.tenants.budget import Refusal
 from faunadb.node.tenants.tenant import UNVERIFIED
 
 HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
@@ -125,8 +126,7 @@ class Upload:
         """Release the request's memory. Further calls do nothing."""
         state = self._state
         state.bodies_bytes -= self._reserved_bytes
-        if self._tenant:
-            state.body_shares.take(self._tenant, -self._reserved_bytes)
+        state.memory.clients.release(self._tenant, self._reserved_bytes)
         self._reserved_bytes, self._body, self._is_open = 0, b"", False
         if self._anonymous_bytes:
             self._intake.request_bytes -= self._anonymous_bytes
@@ -138,28 +138,22 @@ class Upload:
             self._anonymous_bytes += size_bytes
             self._intake.request_bytes += size_bytes
             return None
-        state, tenant = self._state, self._tenant
-        total_bytes = state.bodies_bytes + size_bytes
-        # While a quarter of the budget is enough for everyone, no limit or share can be exceeded.
-        if 4 * total_bytes > state.limits.bodies_bytes_max and not self._fits(size_bytes):
+        state = self._state
+        if not self._fits(size_bytes):
+            state.memory.refusals[Refusal.REQUEST] += 1
             return state.too_many
-        state.bodies_bytes = total_bytes
-        if tenant:
-            state.body_shares.take(tenant, size_bytes)
+        state.bodies_bytes += size_bytes
+        state.memory.clients.take(self._tenant, size_bytes)
         self._reserved_bytes += size_bytes
         return None
 
     def _fits(self, size_bytes: int) -> bool:
-        state, tenant, limits = self._state, self._tenant, self._state.limits
-        limit_bytes = limits.bodies_bytes_max
-        is_small = (
-            max(self.declared_bytes, len(self._body) + size_bytes) <= limits.small_request_bytes
-        )
-        if not self.is_trusted:
-            limit_bytes //= 2  # a proxy sends anonymous requests on authenticated connections
-        elif is_small:
-            limit_bytes += limit_bytes // 4  # large uploads cannot take this part
-        is_small_jwt_request = tenant == UNVERIFIED.path and self.is_trusted and is_small
-        if tenant and not is_small_jwt_request and not state.body_shares.allows(tenant, size_bytes):
-            return False
-        return state.bodies_bytes + size_bytes <= limit_bytes
+        state, tenant = self._state, self._tenant
+        body_bytes = max(self.declared_bytes, len(self._body) + size_bytes)
+        is_small = body_bytes <= state.limits.small_request_bytes
+        if not self.is_trusted:  # a proxy sends anonymous requests on authenticated connections
+            if state.bodies_bytes + size_bytes > state.memory.large_bytes // 2:
+                return False
+        elif is_small and tenant == UNVERIFIED.path:
+            tenant = ()  # all JWTs have one share, which must not limit their small requests
+        return state.memory.fits(tenant, size_bytes, is_small=is_small)

@@ -210,9 +210,9 @@ class Wal:
             self._roll(first_index, length)
         self._unsynced, self._unconfirmed = True, bool(operations)
         self._index_max = max(self._index_max, *_highest_indexes(operations))
-        self._file.pwrite(
-            self._encode(payload, mirror=mirror) + self._padding(length), self._offset
-        )
+        block = self._encode(payload, mirror=mirror)
+        del payload  # the padding makes another copy of a large entry
+        self._file.pwrite(block + self._padding(length), self._offset)
         self._offset += length
 
     def needs_confirmation(self) -> bool:

@@ -13,24 +13,36 @@ from faunadb.node.requests import NotLeader, Outcome, Query, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded
 from faunadb.node.routing.messenger import Messenger
+from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, MemoryBudget, Refusal
+from faunadb.node.tenants.tenant import TenantPath
 from faunadb.raft.entries import MemberId
 
 
 class ForwardedWrites:
     """The forwarded writes in progress."""
 
-    def __init__(self, leadership: Leadership, messenger: Messenger) -> None:
-        self._leadership, self._messenger = leadership, messenger
+    def __init__(self, leadership: Leadership, messenger: Messenger, memory: MemoryBudget) -> None:
+        self._leadership, self._messenger, self._memory = leadership, messenger, memory
+        memory.watch(lambda: messenger.replies.queued_bytes)
         self._queries: dict[tuple[MemberId, int], Query] = {}  # by sender and call
         self._responses = defaultdict[MemberId, list[Forwarded]](list)
 
-    def received(self, sender: MemberId, forwards: Sequence[Forward], now_s: float) -> None:
-        """Evaluate the writes that arrived from `sender` at the monotonic time `now_s`."""
-        writes = []
+    def received(
+        self, sender: MemberId, forwards: Sequence[Forward], message_bytes: int, now_s: float
+    ) -> None:
+        """Evaluate or refuse the writes in one message from `sender`. `now_s` is monotonic."""
+        writes, memory = [], self._memory
+        query_bytes = message_bytes // max(1, len(forwards))
+        size_bytes = REQUEST_BYTES + 2 * query_bytes  # with the copy for a worker
         for forward in forwards:
             key, query = (sender, forward.call), forward.query
-            self._queries[key] = query
-            writes.append(Write(query, now_s + query.timeout_ms / 1000, partial(self._done, key)))
+            if memory.fits(query.tenant.path, size_bytes, is_small=query_bytes <= SMALL_BYTES):
+                memory.clients.take(query.tenant.path, size_bytes)
+                self._queries[key] = query
+                done = partial(self._done, key, query.tenant.path, size_bytes)
+                writes.append(Write(query, now_s + query.timeout_ms / 1000, done))
+            else:
+                self._respond(key, memory.refuse(Refusal.REQUEST))
         self._leadership.write(writes)
 
     def cancel(self, sender: MemberId, call: int) -> None:
@@ -53,8 +65,18 @@ class ForwardedWrites:
             for response in responses[self._messenger.send_all(to, responses) :]:
                 self._messenger.replies.reply(to, response)
 
-    def _done(self, key: tuple[MemberId, int], outcome: Outcome | NotLeader) -> None:
+    def _done(
+        self,
+        key: tuple[MemberId, int],
+        tenant: TenantPath,
+        size_bytes: int,
+        outcome: Outcome | NotLeader,
+    ) -> None:
         self._queries.pop(key, None)
+        self._memory.clients.release(tenant, size_bytes)
+        self._respond(key, outcome)
+
+    def _respond(self, key: tuple[MemberId, int], outcome: Outcome | NotLeader) -> None:
         sender, call = key
         if isinstance(outcome, QueryResponse):
             response = Forwarded(call, outcome)

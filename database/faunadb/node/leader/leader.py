@@ -55,13 +55,14 @@ from faunadb.node.cluster.clock import (
 )
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
-from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX, PROPOSALS_PENDING_MAX, Proposals
+from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write, tenant_path
 from faunadb.node.run_queue import RunQueue, Work
+from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.ports import Clock, SpaceVerdict, WriteCost
 from faunadb.raft.core import Core
@@ -76,6 +77,10 @@ from faunadb.store.replicated.idempotency import RESPONSE_BYTES_MAX as STORED_RE
 from faunadb.store.writes.effects import PART_PAIRS_MAX, Writes
 
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
+# With the largest entry, this stays below the 64 MiB at which Raft would refuse a whole batch.
+# Clients' writes reach the memory budget first, but it does not count the leader's own entries.
+UNCOMMITTED_BYTES_MAX = 46 * 1024 * 1024
+PAIR_BYTES = 200  # the objects of one written key in the tip
 
 NO_SPACE = (
     "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
@@ -99,10 +104,8 @@ THROTTLED = (
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
 BACKLOG_FULL = (
-    f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
-)
-_BACKLOG_SHARE_FULL = (
-    "This database or key has used up its share of the leader's uncommitted writes. Retry later."
+    f"The leader has more than {UNCOMMITTED_BYTES_MAX >> 20} MiB of uncommitted writes. "
+    "Retry later."
 )
 _CONTENDED = "Transaction was aborted due to detection of concurrent modification."
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
@@ -162,16 +165,17 @@ class Leader:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
+        memory: MemoryBudget,
         reservation_counts: ReservationCounts,
     ) -> None:
-        self._core, self._run_queue = core, run_queue
+        self._core, self._run_queue, self._memory = core, run_queue, memory
         self.term = core.term
         self.read_index = ReadIndexBatcher()
         self.feature_levels = FeatureLevels()
         self._counter, self._tip, self._clock = counter, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
-        self.proposals = Proposals(core, run_queue, admission)
+        self.proposals = Proposals(core, run_queue, admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.removal_index = Index(0)  # the entry of the latest removal step
@@ -471,6 +475,8 @@ class Leader:
             self._reply_when_confirmed(evaluated.response, done)
         elif _is_too_large(evaluated.response):
             done(InvalidRequest(_RESPONSE_TOO_LARGE))
+        elif not self._memory.fits_result(query.tenant.path, len(evaluated.response.data)):
+            done(self._memory.refuse(Refusal.RESULT))
         elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
             self._ensure_ceiling_above(ts)
             response = _NOW_WRITES if writes else evaluated.response
@@ -479,10 +485,8 @@ class Leader:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif self._core.uncommitted_bytes + self.proposals.payload_bytes > BACKLOG_BYTES_MAX:
-            done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
-        elif query.tenant.path and not self.proposals.shares.allows(*_share(query, evaluated)):
-            done(TooManyPending(_BACKLOG_SHARE_FULL, retry_after_s=1))
+        elif refusal := self._check_backlog(query, evaluated):
+            done(refusal)
         elif (
             writes
             and evaluated.effects.quotas
@@ -497,6 +501,14 @@ class Leader:
             else:
                 self._propose_alone(write, evaluated, ts, cost)
 
+    def _check_backlog(self, query: Query, evaluated: Evaluated) -> TooManyPending | None:
+        """Return the error for a write that does not fit beside those that are not stored yet."""
+        if self._core.uncommitted_bytes + self.proposals.payload_bytes > UNCOMMITTED_BYTES_MAX:
+            return TooManyPending(BACKLOG_FULL, retry_after_s=1)
+        if not self._memory.fits_write(*_share(query, evaluated)):
+            return self._memory.refuse(Refusal.WRITE)
+        return None
+
     def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
         self.proposals.close_entry()
@@ -508,7 +520,9 @@ class Leader:
             self.proposals.close_entry()
 
         if verdict is SpaceVerdict.FITS and evaluated.writes and cost.pairs > PART_PAIRS_MAX:
-            self._stage(self._tip.stage(evaluated, ts), propose, done)
+            self._stage(
+                self._tip.stage(evaluated, ts), propose, done, _share(write.query, evaluated)
+            )
         elif verdict is SpaceVerdict.FITS:
             propose(self._tip.seal(evaluated, ts) if evaluated.writes else ())
         elif verdict is SpaceVerdict.WAIT:
@@ -521,23 +535,30 @@ class Leader:
             done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 
     def _stage(
-        self, parts: Iterator[Writes], propose: Callable[[Writes], None], done: Done
+        self,
+        parts: Iterator[Writes],
+        propose: Callable[[Writes], None],
+        done: Done,
+        share: tuple[TenantPath, int],
     ) -> None:
         """Add a large transaction to the tip, one part in each step, and then propose it."""
         writes: list[tuple[bytes, bytes | None]] = []
 
         def step() -> None:
-            if self._resigned:
-                done(NotLeader())
-            elif (part := next(parts, None)) is not None:
+            if not self._resigned and (part := next(parts, None)) is not None:
                 writes.extend(part)
                 self._run_queue.defer(step)
+                return
+            self._memory.backlog.release(*share)
+            if self._resigned:
+                done(NotLeader())
             else:
                 self._is_staging = False
                 propose(tuple(writes))
                 self._resume_held()
 
         self._is_staging = True
+        self._memory.backlog.take(*share)
         self._run_queue.defer(step)
 
     def _wait_for_space(self, waiting: _WriteWaitingForSpace) -> None:
@@ -567,7 +588,14 @@ class Leader:
 
         It is delayed until leadership is confirmed and every entry that it could see is applied.
         """
-        self.read_index.join(lambda confirmed: done(response if confirmed else NotLeader()))
+        clients, size_bytes = self._memory.clients, len(response.data)
+
+        def reply(is_confirmed: bool) -> None:  # noqa: FBT001 - a callback
+            clients.release((), size_bytes)
+            done(response if is_confirmed else NotLeader())
+
+        clients.take((), size_bytes)
+        self.read_index.join(reply)
 
     # -------------------------------------------------------------- time
 
@@ -618,9 +646,11 @@ def _cost(evaluated: Evaluated) -> WriteCost:
 
 def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:
     """Return the tenant of a write and its part of the backlog, which also limits their number."""
-    size_bytes = evaluated.effects.stored_bytes + len(evaluated.response.data)
+    effects = evaluated.effects
+    size_bytes = effects.stored_bytes + len(evaluated.response.data)
+    size_bytes += PAIR_BYTES * (len(effects.writes) + len(effects.deferred))
     size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
-    return query.tenant.path, min(size_bytes, BACKLOG_BYTES_MAX // 2)
+    return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
 
 
 def _too_large_for_disk(cost: WriteCost) -> TooManyPending:

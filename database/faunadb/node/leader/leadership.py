@@ -21,6 +21,7 @@ from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.node.routing.router import PointDone
 from faunadb.node.state.applied import AppliedState
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
@@ -49,8 +50,9 @@ class Leadership:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
+        memory: MemoryBudget,
     ) -> None:
-        self.own_id = core.member
+        self.own_id, self._memory = core.member, memory
         self.leader: Leader | None = None
         self.reservation_counts = ReservationCounts()
         self.build_counts = BuildCounts()
@@ -156,6 +158,7 @@ class Leadership:
             clock=self._clock,
             cluster_clock=self._cluster_clock,
             admission=self._admission,
+            memory=self._memory,
             reservation_counts=self.reservation_counts,
         )
         wake = partial(state.run_queue.defer, self._continue_builds)

@@ -33,8 +33,6 @@ from faunadb.raft.core import Core
 from faunadb.raft.entries import Index, Term
 
 PROPOSALS_PENDING_MAX = 8192
-# Half of Raft's limit on uncommitted bytes. At that limit Raft would refuse a whole batch.
-BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 SHARED_TRANSACTIONS_MAX = 256
 SHARED_COST_MAX = WriteCost(stored=256 * 1024, pairs=1000, key_bytes=256 * 1024)
 STEP_RESPONSES_MAX = 1024  # takes about 20 ms
@@ -62,10 +60,12 @@ class _Entry(msgspec.Struct):
 
 
 class Proposals:
-    """The uncommitted proposals of one term."""
+    """The uncommitted proposals of one term, which count against `backlog`."""
 
-    def __init__(self, core: Core, run_queue: RunQueue, admission: DiskAdmission) -> None:
-        self._core, self._term = core, core.term
+    def __init__(
+        self, core: Core, run_queue: RunQueue, admission: DiskAdmission, backlog: Shares
+    ) -> None:
+        self._core, self._term, self._backlog = core, core.term, backlog
         self._run_queue, self._admission = run_queue, admission
         self._payloads: list[bytes] = []
         self.payload_bytes = 0  # of the closed entries of the current batch
@@ -74,7 +74,6 @@ class Proposals:
         self._cost = WriteCost()  # that of the open entry
         self._entries: dict[Index, _Entry] = {}
         self._requests: dict[RequestId, _Proposal] = {}
-        self.shares = Shares(BACKLOG_BYTES_MAX)
         self.count = 0  # the writes that await commit
 
     @property
@@ -120,7 +119,7 @@ class Proposals:
         proposal = _Proposal(transaction.request, response, [write.done], write.deadline_s)
         entry.proposals.append(proposal)
         entry.shares[share[0]] += share[1]
-        self.shares.take(*share)
+        self._backlog.take(*share)
         self.count += 1
         if transaction.request is not None:
             self._requests[transaction.request] = proposal
@@ -173,6 +172,7 @@ class Proposals:
         """Fail all waiting writes with `NotLeader`."""
         entries, self._entries = self._entries, {}
         for entry in entries.values():
+            self._release(entry)
             _fail(entry.proposals)
 
     def _encode(self, payload: Payload) -> None:
@@ -183,7 +183,7 @@ class Proposals:
     def _release(self, entry: _Entry) -> None:
         self.count -= len(entry.proposals)
         for path, amount in entry.shares.items():
-            self.shares.release(path, amount)
+            self._backlog.release(path, amount)
         for proposal in entry.proposals:
             if proposal.request is not None:
                 del self._requests[proposal.request]

@@ -25,15 +25,15 @@ class ReplyQueue:
     def __init__(self, send: Send, now_s: Callable[[], float]) -> None:
         self._send, self._now_s = send, now_s
         self._queue: deque[tuple[MemberId, NodeMessage, float]] = deque()
-        self._queued_bytes = 0  # recounted on every tick
+        self.queued_bytes = 0  # recounted on every tick
 
     def reply(self, to: MemberId, message: NodeMessage) -> None:
         """Send `message`, or queue it for up to `RETRY_FOR_S`. A full queue drops it."""
         if self._send(to, message) or len(self._queue) >= QUEUED_MAX:
             return
         size_bytes = _size_bytes(message)
-        if size_bytes <= SMALL_BYTES or self._queued_bytes + size_bytes <= QUEUED_BYTES_MAX:
-            self._queued_bytes += size_bytes
+        if size_bytes <= SMALL_BYTES or self.queued_bytes + size_bytes <= QUEUED_BYTES_MAX:
+            self.queued_bytes += size_bytes
             self._queue.append((to, message, self._now_s() + RETRY_FOR_S))
 
     def forget(self, member: MemberId) -> None:
@@ -42,7 +42,7 @@ class ReplyQueue:
 
     def tick(self) -> None:
         """Retry the queued responses in order, skipping a member after its first failed send."""
-        self._queued_bytes = 0
+        self.queued_bytes = 0
         if not self._queue:
             return
         now_s, queue = self._now_s(), self._queue
@@ -52,7 +52,7 @@ class ReplyQueue:
             if now_s >= expires_s or (to not in blocked and self._send(to, message)):
                 continue
             blocked.add(to)
-            self._queued_bytes += _size_bytes(message)
+            self.queued_bytes += _size_bytes(message)
             self._queue.append((to, message, expires_s))
 
 

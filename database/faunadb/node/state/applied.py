@@ -45,7 +45,7 @@ from faunadb.store.history.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.history.changes import Change, EventPosition, KeyRange
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import Lease, StateMetadata
-from faunadb.store.replicated.overlay import Overlay
+from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX, Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.effects import changes_schema
 
@@ -74,6 +74,7 @@ class AppliedState:
         *,
         supported_feature_level: int = FEATURE_LEVEL,
         change_cache_keys: int = KEYS_MAX,
+        conflict_window_bytes: int = WINDOW_BYTES_MAX,
     ) -> None:
         self.supported_feature_level = supported_feature_level
         self._clock, self.process = clock, process
@@ -81,12 +82,14 @@ class AppliedState:
         self._new_hashes: list[tuple[Index, bytes]] = []
         self.transactions_total = 0  # stored since this process started
         self._unflushed: list[Entry] = []
+        self.unstored_bytes = 0  # the size of the unflushed entries
         self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
         self._flush_steps: Iterator[None] | None = None  # a flush that has run out of time
         self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
         self.run_queue = RunQueue(clock.monotonic_s)
         self.subscriptions = Subscriptions()
         self._change_cache = ChangeCache(change_cache_keys)
+        self._conflict_window_bytes = conflict_window_bytes
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:
@@ -136,11 +139,6 @@ class AppliedState:
         return self._flush_steps is not None
 
     @property
-    def unstored_bytes(self) -> int:
-        """The size of the applied entries that have not reached the store."""
-        return sum(len(entry.raw) for entry in self._unflushed)
-
-    @property
     def is_backlogged(self) -> bool:
         """Whether so many entries wait for the store that no more should be applied."""
         return self.is_flushing and (
@@ -157,7 +155,9 @@ class AppliedState:
         """Apply committed entries. They reach the store on `flush` or before the next read."""
         self._unflushed.extend(entries)
         self._applied = entries[-1].index
-        self._waiting_bytes += sum(len(entry.raw) for entry in entries)
+        size_bytes = sum(len(entry.raw) for entry in entries)
+        self.unstored_bytes += size_bytes
+        self._waiting_bytes += size_bytes
         is_full = (
             len(self._unflushed) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
         )
@@ -208,6 +208,7 @@ class AppliedState:
             self._waiting_bytes -= size
             outcomes = yield from self._machine.apply_in_steps(self._unflushed[:count])
             del self._unflushed[:count]
+            self.unstored_bytes -= size
             self._on_stored(outcomes)
 
     def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
@@ -235,7 +236,7 @@ class AppliedState:
 
     def overlay(self, tail: tuple[Entry, ...]) -> Overlay:
         """Return the writes that the store lacks: those of the applied entries and of `tail`."""
-        overlay = Overlay(self._metadata)
+        overlay = Overlay(self._metadata, self._conflict_window_bytes)
         tail = (*self._unflushed, *tail)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return overlay

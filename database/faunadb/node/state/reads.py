@@ -32,6 +32,7 @@ from faunadb.node.requests import (
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.state.pending_reads import PendingReads
+from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
 from faunadb.ports import Clock
 from faunadb.store.catalog.usage import usage_by_path
@@ -50,9 +51,11 @@ class LocalReads:
         engine: QueryEngine,
         workers: Workers,
         clock: Clock,
+        *,
+        memory: MemoryBudget,
     ) -> None:
         self._state, self._callers, self._clock = state, callers, clock
-        self._engine, self._workers = engine, workers
+        self._engine, self._workers, self._memory = engine, workers, memory
         self.pending = PendingReads[Read]()
 
     @property
@@ -161,8 +164,16 @@ class LocalReads:
         for read, outcome in outcomes:
             if outcome is None:
                 self._workers.read(read.query, read.ts, read.deadline_s, read.done)
-            else:
+            elif self._fits(read.query, outcome):
                 read.done(outcome)
+            else:
+                read.done(self._memory.refuse(Refusal.RESULT))
+
+    def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
+        """Return whether there is memory for a response. Streams have their own backpressure."""
+        if not isinstance(outcome, QueryResponse) or (query.feed and query.feed.stream):
+            return True
+        return self._memory.fits_result(query.tenant.path, len(outcome.data))
 
     def _try_read(self, stored: Reader, read: Read) -> Outcome | NotReadOnly | None:
         """Return the outcome of a read, or None if it needs a worker."""

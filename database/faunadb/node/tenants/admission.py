@@ -1,12 +1,12 @@
 """The admission of a tenant's requests to a member: its rate limits and its share of the member."""
 
 from faunadb.errors import RateLimited, TooManyPending
+from faunadb.node.tenants.budget import REQUEST_BYTES, SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.tenants.rates import RateLimiter
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
 
-IN_FLIGHT_BYTES_MAX = 48 * 1024 * 1024  # the client port's limit on buffered bodies
-REQUEST_BYTES_MIN = IN_FLIGHT_BYTES_MAX // 8192  # so that the share also limits their number
+REQUESTS_IN_FLIGHT_MAX = 8192  # matches the router's limit
 _OVER_SHARE = (
     "This database or key has used up its share of the member's requests in flight. "
     "Nothing was applied. Retry later, and send fewer requests at once."
@@ -16,17 +16,19 @@ _OVER_SHARE = (
 class TenantAdmission:
     """Decides whether a request may start. The totals count the requests that it refused."""
 
-    def __init__(self) -> None:
+    def __init__(self, budget: MemoryBudget) -> None:
         self.rates = RateLimiter()
-        self._in_flight = Shares(IN_FLIGHT_BYTES_MAX)
+        self._budget, self._in_flight = budget, Shares(REQUESTS_IN_FLIGHT_MAX)
         self.over_rate_total = self.over_share_total = 0
 
     def admit(self, tenant: Tenant, body_bytes: int, now_s: float) -> TooManyPending | None:
         """Return the error for a request, or None if it is admitted and needs `release` later."""
-        amount = max(body_bytes, REQUEST_BYTES_MIN)
-        if tenant.path and not self._in_flight.allows(tenant.path, amount):
+        if tenant.path and not self._in_flight.allows(tenant.path, 1):
             self.over_share_total += 1
             return TooManyPending(_OVER_SHARE, retry_after_s=1)
+        size_bytes = _size_bytes(body_bytes)
+        if not self._budget.fits(tenant.path, size_bytes, is_small=body_bytes <= SMALL_BYTES):
+            return self._budget.refuse(Refusal.REQUEST)
         if tenant.rates and (exceeded := self.rates.admit(tenant.rates, now_s)):
             self.over_rate_total += 1
             return RateLimited(
@@ -34,8 +36,15 @@ class TenantAdmission:
                 " applied. Retry later, or ask an administrator to raise the limit.",
                 retry_after_s=exceeded[1],
             )
-        self._in_flight.take(tenant.path, amount)
+        self._in_flight.take(tenant.path, 1)
+        self._budget.clients.take(tenant.path, size_bytes)
         return None
 
     def release(self, tenant: Tenant, body_bytes: int) -> None:
-        self._in_flight.release(tenant.path, max(body_bytes, REQUEST_BYTES_MIN))
+        self._in_flight.release(tenant.path, 1)
+        self._budget.clients.release(tenant.path, _size_bytes(body_bytes))
+
+
+def _size_bytes(body_bytes: int) -> int:
+    """Return the memory of a request, with the copy of its body for the leader or a worker."""
+    return REQUEST_BYTES + body_bytes

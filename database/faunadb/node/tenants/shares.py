@@ -22,9 +22,9 @@ class Shares:
         self.used = 0
         self._held: dict[TenantPath, int] = {}
 
-    def allows(self, path: TenantPath, amount: int) -> bool:
-        """Return whether the tenant may take `amount` more."""
-        free = self._capacity - self.used - amount
+    def allows(self, path: TenantPath, amount: int, extra: int = 0) -> bool:
+        """Return whether the tenant may take `amount` more, with `extra` added to the capacity."""
+        free = self._capacity + extra - self.used - amount
         is_plentiful = self.used + amount <= (HELD_PER_FREE - 1) * free  # no limit below applies
         if is_plentiful or not path or path[:1] not in self._held:
             return free >= 0

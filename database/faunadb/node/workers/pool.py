@@ -11,6 +11,10 @@ to be killed by a job that had spent almost all its time in the queue.
 
 The same applies to a job that is cancelled. `scheduler.py` shares the workers between tenants.
 
+A large result stays in its worker until the memory budget has room for it, for up to
+`RESULT_WAIT_S`. The worker gets no other job until the result is delivered, so the member's copies
+of it take the place of the worker's memory.
+
 A worker that finds damage in the state stops the member, even if its job has already failed (safety
 rule 18). A worker that crashes may have met a damaged page, but its query can also be the cause, so
 the crash is only reported to `crashed`.
@@ -43,6 +47,7 @@ import msgspec
 from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
+from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import JobDone, JobTooSlow, WorkerDied, Workers
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
@@ -58,6 +63,8 @@ from faunadb.node.workers.scheduler import WAIT_S, Scheduled, WorkerScheduler
 from faunadb.ports import Clock
 
 START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
+RESULT_WAIT_S, RESULT_POLL_S = 2.0, 0.01
+READ_BYTES = 256 * 1024  # about as much of a result is buffered before it is admitted
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
 _QUEUE_FULL_MESSAGE = "Too many long queries are waiting for a worker. Retry later."
@@ -98,6 +105,7 @@ class WorkerPool(Workers):
         workers_max: int,
         ended: Callable[[], object],
         crashed: Callable[[], None],
+        memory: MemoryBudget,
     ) -> None:
         """Create a pool that starts up to `workers_max` workers with `command`.
 
@@ -109,7 +117,7 @@ class WorkerPool(Workers):
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
         self._on_worker_crash = crashed
-        self._workers_max = workers_max
+        self._workers_max, self._memory = workers_max, memory
         self._scheduler = WorkerScheduler[_Task](workers_max)
         self._preempted: set[_Task] = set()  # jobs whose workers are about to be stopped
         self.preemptions_total = self.cancellations_total = 0
@@ -234,6 +242,7 @@ class WorkerPool(Workers):
                 outcome = await self._run_job(worker, task, share, grace_s)
                 self._busy_count -= 1
                 self._end_job(task, outcome)
+                del task, outcome  # an idle worker must not keep a large query or result in memory
         finally:
             await self._stop_worker(worker)
 
@@ -254,9 +263,7 @@ class WorkerPool(Workers):
         try:
             with child_end:
                 process = await self._on_thread(partial(self._start, child_end))
-            reader, writer = await asyncio.open_unix_connection(
-                sock=parent_end, limit=JOB_BYTES_MAX
-            )
+            reader, writer = await asyncio.open_unix_connection(sock=parent_end, limit=READ_BYTES)
         except BaseException:
             parent_end.close()  # if the worker did start, it reads EOF and exits
             raise
@@ -296,7 +303,11 @@ class WorkerPool(Workers):
                 (length,) = LENGTH.unpack(await worker.reader.readexactly(LENGTH.size))
                 if length > JOB_BYTES_MAX:
                     return WorkerDied(_WORKER_DIED_MESSAGE)
-                done = await _decode_in_steps(await worker.reader.readexactly(length))
+                if (refusal := await self._wait_for_memory(task, length)) is not None:
+                    await _discard(worker.reader, length)
+                    worker.is_exhausted = False  # an exhausted worker's result is small
+                    return self._memory.refuse(refusal)
+                done = await self._read_result(worker, task, length)
                 if done.damage:
                     return self._report_damage(job, done.damage)
                 outcome = decode_refusal(done.refusal) if done.response is None else done
@@ -306,6 +317,33 @@ class WorkerPool(Workers):
             return DeadlineExceeded(_DEADLINE_MESSAGE)
         except (asyncio.IncompleteReadError, OSError, Malformed):
             return WorkerDied(_WORKER_DIED_MESSAGE)
+
+    async def _wait_for_memory(self, task: _Task, length: int) -> Refusal | None:
+        """Wait until a result of `length` bytes fits. Return the refusal if that takes too long."""
+        memory, until_s = self._memory, self._clock.monotonic_s() + RESULT_WAIT_S
+        client_bytes, backlog_bytes = _result_bytes(task, length)
+        while length > SMALL_BYTES:
+            if not memory.fits_result(task.tenant, client_bytes):
+                refusal = Refusal.RESULT
+            elif backlog_bytes and not memory.fits_write(task.tenant, backlog_bytes):
+                refusal = Refusal.WRITE
+            else:
+                break
+            if self._clock.monotonic_s() >= until_s:
+                return refusal
+            await asyncio.sleep(RESULT_POLL_S)
+        return None
+
+    async def _read_result(self, worker: "_Worker", task: _Task, length: int) -> JobResult:
+        """Read and decode a result, and count it against the budget meanwhile."""
+        client_bytes, backlog_bytes = _result_bytes(task, length)
+        self._memory.clients.take(task.tenant, client_bytes)
+        self._memory.backlog.take(task.tenant, backlog_bytes)
+        try:
+            return await _decode_in_steps(decode_result(await worker.reader.readexactly(length)))
+        finally:
+            self._memory.clients.release(task.tenant, client_bytes)
+            self._memory.backlog.release(task.tenant, backlog_bytes)
 
     def _report_damage(self, job: Job, detail: str) -> FaunaError:
         """Stop the member, unless it no longer uses the state that `job` has read."""
@@ -332,9 +370,24 @@ class _Worker(msgspec.Struct):
     is_exhausted: bool = False  # must not be given another job
 
 
-async def _decode_in_steps(body: bytes) -> JobResult:
-    """Decode a result, and let the event loop run between its parts. Raises `Malformed`."""
-    steps = join_result(decode_result(body))
+def _result_bytes(task: _Task, length: int) -> tuple[int, int]:
+    """Return what a result counts in the budget's `clients` and `backlog`.
+
+    Any part of a write's result can be its response or its log entry.
+    """
+    if not task.term:
+        return length, 0
+    return min(length, WRITE_BYTES_MAX), min(length, WRITE_BYTES_MAX)
+
+
+async def _discard(reader: asyncio.StreamReader, length: int) -> None:
+    for start in range(0, length, READ_BYTES):
+        await reader.readexactly(min(READ_BYTES, length - start))
+
+
+async def _decode_in_steps(split: JobResult) -> JobResult:
+    """Decode the parts of a result, and let the event loop run between them. Raises `Malformed`."""
+    steps = join_result(split)
     try:
         while True:
             next(steps)

@@ -20,6 +20,7 @@ JOB_BYTES_MAX = 64 * 1024 * 1024
 PART_ITEMS_MAX = 2000  # of each kind; decoding a part takes a few milliseconds
 LENGTH = struct.Struct("<I")
 READY = b"\x06"
+_EMPTY_BINARY, _BINARY_32 = b"\xc4\x00", b"\xc6"  # in MessagePack
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -110,6 +111,18 @@ def encode_frame(message: Job | JobResult) -> bytearray:
     _encoder.encode_into(message, frame, LENGTH.size)
     LENGTH.pack_into(frame, 0, len(frame) - LENGTH.size)
     return frame
+
+
+def encode_result(result: JobResult) -> tuple[bytes | bytearray, ...]:
+    """Encode a result as the consecutive parts of a frame, without copying its response data."""
+    if result.response is None:
+        return (encode_frame(result),)
+    data, response = result.response.data, msgspec.structs.replace(result.response, data=b"")
+    frame = encode_frame(msgspec.structs.replace(result, response=response))
+    at = frame.index(_EMPTY_BINARY, LENGTH.size)  # only the HTTP status precedes the data
+    head = frame[LENGTH.size : at] + _BINARY_32 + len(data).to_bytes(4, "big")
+    del frame[: at + len(_EMPTY_BINARY)]
+    return LENGTH.pack(len(head) + len(data) + len(frame)) + head, data, frame
 
 
 def decode_job(body: bytes) -> Job:

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from faunadb.net.listener import CLOSING_MAX, INTERNAL_CONNECTIONS_MAX
 from faunadb.server.process.exit_codes import USAGE, fail
-from faunadb.server.process.memory import CONNECTIONS_MAX
 
+CONNECTIONS_MAX = 4096
 DESCRIPTORS_MIN = 128
 # For the event loop, the WAL, states, snapshots, workers, name resolution and JWKS requests.
 RESERVED_DESCRIPTORS = 64

@@ -1,11 +1,8 @@
-"""Memory limits derived from the container's cgroup, and glibc allocator tuning.
+"""The division of the container's memory limit into shares, and glibc allocator tuning.
 
-Kubernetes kills the whole container when it runs out of memory, so a retried query that exhausts a
-worker could kill one member after another. The workers are therefore limited to half of the
-container's memory together, and to a quarter each.
-
-A TLS connection keeps buffers that grow with its traffic (measured: 512 KiB after a 100 KiB
-request). The number of connections is limited so that together they use at most a quarter.
+Kubernetes kills the whole container when it runs out of memory, so a retried burst could kill one
+member after another. Each holder of memory therefore belongs to a row of `SHARES`, and gets its
+limit from `MemoryPlan`. `docs/how-to/size-memory.md` lists the holders.
 
 glibc retains memory after large messages are freed (measured: 32 of 210 MiB after a member joined).
 The heap is trimmed every ten seconds, which takes up to 6 ms on a thread. It is not trimmed on
@@ -16,18 +13,23 @@ were half of the event loop's cost of sending it.
 import asyncio
 import ctypes
 import gc
+import os
 from typing import NamedTuple
 
+from faunadb.api.limits import GROWN_BUFFER_BYTES, Limits
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
+from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX, BACKLOG_BYTES_MIN, MemoryBudget
 from faunadb.server.process.cgroups import Cgroups
+from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX
 
 MIB = 1024 * 1024
-WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 40 MiB
-WORKER_BYTES_MAX = 768 * MIB
-EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets this much
+LIMIT_BYTES_MIN = 512 * MIB  # the smallest supported limit
+WORKER_BYTES_MIN, WORKER_BYTES_MAX = 96 * MIB, 768 * MIB  # an idle worker uses 34 MiB
+EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets about this much
 WORKERS_COUNT_MAX = 8
 CACHE_BYTES_MAX = 128 * MIB
-TLS_CONNECTION_BYTES = 512 * 1024
-CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
+TLS_CONNECTION_BYTES = 64 * 1024  # until its buffers grow
+STREAM_CHANGE_BYTES = 24
 TRIM_INTERVAL_S = 10.0
 MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
 TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot chunks
@@ -36,43 +38,79 @@ TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot
 GC_THRESHOLDS = (50_000, 20, 50)
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _OWN_CGROUPS = Cgroups()
+_LIBC = ctypes.CDLL(None)
 
 
-class WorkerLimits(NamedTuple):
-    """The maximum number of query workers, and the memory limit of each."""
+class Share(NamedTuple):
+    """A part of the limit: `mib_min`, plus `growth` of the limit above `LIMIT_BYTES_MIN`."""
 
-    processes: int
-    bytes_max: int
+    mib_min: int
+    growth: float
+    mib_max: int
 
 
-def worker_limits(cpus_count: int, cgroups: Cgroups = _OWN_CGROUPS) -> WorkerLimits:
-    """Allow one worker for each usable CPU, as far as the memory limit permits.
+SHARES = {
+    "process": Share(48, 0, 48),  # the interpreter, its modules and its threads
+    "workers": Share(224, 16 / 32, WORKERS_COUNT_MAX * WORKER_BYTES_MAX // MIB),
+    "raft": Share(96, 2 / 32, 144),  # the backlog, the log in memory and copies of one entry
+    "clients": Share(75, 4 / 32, 384),  # see `MemoryBudget`
+    "caches": Share(20, 4 / 32, 384),
+    "connections": Share(32, 2 / 32, 512),
+    "recent_writes": Share(16, 2 / 32, 112),  # the conflict window, and changes queued for streams
+}
 
-    `cpus_count` is the number of CPUs on which the member may run. A single CPU gets two workers,
-    because one could not be shared between tenants.
+
+class MemoryPlan:
+    """The limits of a member whose container has `limit_bytes` and may use `cpus_count` CPUs.
+
+    Below `LIMIT_BYTES_MIN`, only the workers shrink, so the shares exceed the limit.
     """
-    total_bytes = cgroups.memory_bytes() // 2
-    fitting = max(min(2, total_bytes // WORKER_BYTES_MIN), total_bytes // EXTRA_WORKER_BYTES)
-    usable_cpus = min(cpus_count, cgroups.cpus_count())
-    count = max(1, min(max(2, usable_cpus), fitting, WORKERS_COUNT_MAX))
-    each_bytes = total_bytes // max(2, count)
-    return WorkerLimits(count, max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, each_bytes)))
+
+    def __init__(self, limit_bytes: int, cpus_count: int) -> None:
+        self.limit_bytes = limit_bytes
+        spare_bytes = max(0, limit_bytes - LIMIT_BYTES_MIN)
+        shares = self.shares = {
+            name: min(share.mib_min * MIB + int(share.growth * spare_bytes), share.mib_max * MIB)
+            for name, share in SHARES.items()
+        }
+        self.workers_count = _workers_count(limit_bytes, cpus_count)
+        each_bytes = shares["workers"] // max(2, self.workers_count)
+        self.worker_bytes_max = max(
+            WORKER_BYTES_MIN, min(each_bytes, limit_bytes // 4, WORKER_BYTES_MAX)
+        )
+        shares["workers"] = self.workers_count * self.worker_bytes_max
+
+        # The leader holds each byte of the backlog twice, in the log and in the tip.
+        raft_bytes = shares["raft"] - SHARES["raft"].mib_min * MIB
+        self.backlog_bytes = min(BACKLOG_BYTES_MIN + raft_bytes // 8, BACKLOG_BYTES_MAX)
+        self.log_memory_bytes = min(8 * MIB + raft_bytes // 2, LOG_MEMORY_BYTES)
+        self.cache_bytes_max = min(shares["caches"] * 2 // 3, CACHE_BYTES_MAX)  # of each one
+        self.tls_connections_max = shares["connections"] // 2 // TLS_CONNECTION_BYTES
+        self.grown_connections_max = shares["connections"] // 4 // GROWN_BUFFER_BYTES
+        self.anonymous_bytes_max = min(shares["connections"] // 4, Limits.anonymous_bytes_max)
+        self.conflict_window_bytes = min(shares["recent_writes"] * 4 // 5, WINDOW_BYTES_MAX)
+        stream_bytes = shares["recent_writes"] - self.conflict_window_bytes
+        self.stream_changes_max = stream_bytes // STREAM_CHANGE_BYTES
+
+    def budget(self) -> MemoryBudget:
+        """Return a new budget for requests in flight. A member needs exactly one."""
+        return MemoryBudget(self.shares["clients"] * 2 // 3, self.backlog_bytes)
 
 
-def cache_bytes_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
-    """Return the size of the member's cache of callers and of each cache of compiled code."""
-    return min(CACHE_BYTES_MAX, cgroups.memory_bytes() // 32)
+def _workers_count(limit_bytes: int, cpus_count: int) -> int:
+    """Allow one worker for each CPU, as far as half of the limit permits.
+
+    A single CPU gets two workers, because one could not be shared between tenants.
+    """
+    half_bytes = limit_bytes // 2
+    fitting = max(min(2, half_bytes // WORKER_BYTES_MIN), half_bytes // EXTRA_WORKER_BYTES)
+    return max(1, min(max(2, cpus_count), fitting, WORKERS_COUNT_MAX))
 
 
-def unsent_bytes_max(default_bytes: int, cgroups: Cgroups = _OWN_CGROUPS) -> int:
-    """Return the limit on the responses that clients have not read."""
-    return min(default_bytes, cgroups.memory_bytes() // 8)
-
-
-def encrypted_connections_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
-    """Return the maximum number of client connections when the client API uses TLS."""
-    count = cgroups.memory_bytes() // 4 // TLS_CONNECTION_BYTES
-    return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, count))
+def current_plan(pid: int = 0, cgroups: Cgroups = _OWN_CGROUPS) -> MemoryPlan:
+    """Return the plan of the member `pid`, which is this process or is in its cgroup."""
+    cpus_count = min(len(os.sched_getaffinity(pid)), cgroups.cpus_count())
+    return MemoryPlan(cgroups.memory_bytes(), cpus_count)
 
 
 def configure_collector() -> None:
@@ -83,15 +121,19 @@ def configure_collector() -> None:
 
 def configure_malloc() -> None:
     """Make glibc reuse large buffers. This does nothing if the C library lacks `mallopt`."""
-    libc = ctypes.CDLL(None)
-    if hasattr(libc, "mallopt"):
-        libc.mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
-        libc.mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
+    if hasattr(_LIBC, "mallopt"):
+        _LIBC.mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
+        _LIBC.mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
+
+
+def trim_heap() -> None:
+    """Release free heap memory. This does nothing if the C library lacks `malloc_trim`."""
+    if hasattr(_LIBC, "malloc_trim"):
+        _LIBC.malloc_trim(0)
 
 
 async def trim_heap_periodically() -> None:
-    """Release free heap memory until cancelled. Return if the C library lacks `malloc_trim`."""
-    libc = ctypes.CDLL(None)
-    while hasattr(libc, "malloc_trim"):
+    """Release free heap memory until cancelled."""
+    while True:
         await asyncio.sleep(TRIM_INTERVAL_S)
-        await asyncio.to_thread(libc.malloc_trim, 0)
+        await asyncio.to_thread(trim_heap)

@@ -18,6 +18,7 @@ from typing import Protocol
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
 from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
@@ -58,9 +59,12 @@ class SnapshotManager:
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
         log_mib_min: int | None = None,
+        log_memory_bytes: int = LOG_MEMORY_BYTES,
     ) -> None:
         log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
-        self.policy = SnapshotPolicy(directory, files, log, log_bytes_min=log_bytes_min)
+        self.policy = SnapshotPolicy(
+            directory, files, log, memory_bytes=log_memory_bytes, log_bytes_min=log_bytes_min
+        )
         self.on_installed: Callable[[], None] = lambda: None  # called after each swap
         self._directory, self._flusher = directory, flusher
         self._transfer, self._swapped = transfer, swapped

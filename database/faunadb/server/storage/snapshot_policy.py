@@ -73,9 +73,9 @@ class TakeResult:
 class SnapshotPolicy:
     """The snapshot decisions of one member, for one process lifetime.
 
-    `entries_kept` is the number of applied entries that stay in memory. `log_bytes_min` is the
-    least amount of log that makes a snapshot due, which by default depends on the volume. They and
-    `compaction_step_pairs` can be lowered for small test workloads.
+    `entries_kept` and `memory_bytes` limit the applied entries that stay in memory. `log_bytes_min`
+    is the least amount of log that makes a snapshot due, which by default depends on the volume.
+    They and `compaction_step_pairs` can be lowered for small test workloads.
     """
 
     def __init__(
@@ -85,11 +85,13 @@ class SnapshotPolicy:
         log: Log,
         *,
         entries_kept: int = LOG_ENTRIES_KEPT,
+        memory_bytes: int = LOG_MEMORY_BYTES,
         log_bytes_min: int | None = None,
         compaction_step_pairs: int = STEP_PAIRS_MAX,
     ) -> None:
         self._directory, self._files, self._log = directory, files, log
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
+        self._memory_bytes = memory_bytes
         self.admission: SpaceDecision | None = None  # None until the first tick
         self.sending_to = MemberId(0)  # 0 when no transfer is in progress
         self._sending_index: Index | None = None
@@ -268,10 +270,10 @@ class SnapshotPolicy:
         samples, written = self._samples, self._directory.state.written_bytes()
         if written - samples[-1][1] >= SAMPLE_INTERVAL_BYTES:
             samples.append((applied, written))
-        while len(samples) > 1 and written - samples[1][1] >= LOG_MEMORY_BYTES:
+        while len(samples) > 1 and written - samples[1][1] >= self._memory_bytes:
             samples.popleft()
         index, written_at_index = samples[0]
-        by_size = index if written - written_at_index >= LOG_MEMORY_BYTES else 0
+        by_size = index if written - written_at_index >= self._memory_bytes else 0
         return Index(max(0, applied - self._entries_kept, by_size))
 
     # ------------------------------------------------------------ taking

@@ -52,12 +52,13 @@ class Overlay:
     have once the whole tail is applied. `dead_ranges` holds for snapshots after the whole tail.
     """
 
-    def __init__(self, applied: StateMetadata) -> None:
+    def __init__(self, applied: StateMetadata, window_bytes: int = WINDOW_BYTES_MAX) -> None:
         self.last = applied.applied
         self.last_ts = applied.last_ts
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
-        self.window = ConflictWindow(applied.applied_index)
+        self._window_bytes = window_bytes
+        self.window = ConflictWindow(applied.applied_index, window_bytes)
         self.dead_ranges = DeadRanges()
         self._pairs: _Pairs = {}
         self._keys = _SortedKeys()  # The keys of `_pairs`.
@@ -74,7 +75,7 @@ class Overlay:
         """Load the unapplied entries that a new leader inherits, as in `append`."""
         for entry, payload in tail:
             self.append(entry, payload)
-        self.window = ConflictWindow(self.last_index)
+        self.window = ConflictWindow(self.last_index, self._window_bytes)
 
     def append(self, entry: tuple[int, int], payload: Payload | None) -> None:
         """Add the next log entry. `payload` is None unless it is a DATA entry."""

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.dev import NoPeers, dev_settings
 from faunadb.server.runtime import RunningMember
@@ -23,7 +24,9 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
     async def start_and_cancel() -> None:
         settings = dev_settings(tmp_path / "data", Address("localhost", 0), "secret")
         opener = DirectoryOpener(settings)
-        running = RunningMember(settings, opener, opener.bootstrap(), NoPeers(), transfer=None)
+        running = RunningMember(
+            settings, opener, opener.bootstrap(), NoPeers(), transfer=None, memory=MemoryBudget()
+        )
         with monkeypatch.context() as patch:
             patch.setattr(running.node, "stop", lambda: stopped.append("node"))
             patch.setattr(running.directory.snapshots, "stop", lambda: stopped.append("snapshots"))

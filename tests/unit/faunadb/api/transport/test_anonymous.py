@@ -18,6 +18,7 @@ from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.upload import Upload
 from faunadb.model.codec import QueryResponse
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     HANG_S,
     H2Client,
@@ -85,7 +86,7 @@ def test_large_body_waits_until_its_secret_is_verified(
 
 
 def test_small_requests_have_room_when_large_uploads_hold_the_budget() -> None:
-    with running_server(Limits(bodies_bytes_max=100_000)) as server, connected(server) as large:
+    with running_server(memory=MemoryBudget(100_000)) as server, connected(server) as large:
         large.sendall(http1_head(100_001) + b"x" * 100_000)
         wait_until(lambda: server.http_server.state.bodies_bytes == 100_000)
         with connected(server) as small:

@@ -10,9 +10,10 @@ import h2.connection
 import pytest
 from hyperframe.frame import SettingsFrame
 
-from faunadb.api.limits import MIB, Limits
+from faunadb.api.limits import MIB
 from faunadb.api.transport.server import HttpServer
 from faunadb.api.transport.server_state import THROTTLE_S
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     H2Client,
     connected,
@@ -132,12 +133,9 @@ def test_unread_http2_response_does_not_keep_its_request(
     asyncio.run(main())
 
 
-@pytest.mark.parametrize(
-    "limits", [Limits(responses_bytes_max=MIB), Limits(unsent_bytes_max=MIB)], ids=["own", "shared"]
-)
-def test_http2_responses_in_the_write_buffer_count_as_unread(limits: Limits) -> None:
+def test_http2_responses_in_the_write_buffer_count_as_unread() -> None:
     """With a large window, the responses do not wait in the HTTP/2 library."""
-    with running_server(limits) as server, connected(server, 4096) as sock:
+    with running_server(memory=MemoryBudget(MIB)) as server, connected(server, 4096) as sock:
         server.database.held, server.database.padding = [], 8 * MIB
         server.database.history = [(1001, 0, 1)]
         client = H2Client(sock)

@@ -14,6 +14,7 @@ from faunadb.api.limits import Limits
 from faunadb.api.transport.frame_scanner import PREFACE, FrameScanner
 from faunadb.api.transport.server import HttpServer
 from faunadb.api.transport.server_state import THROTTLE_S
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_server import FakeDatabase, query_body
 from support.memory_connection import MemoryConnection, memory_server
 
@@ -155,7 +156,9 @@ def test_streams_that_the_library_rejects_close_the_connection(headers: list) ->
 
 def test_unread_responses_close_the_connection_at_their_limit() -> None:
     async def main() -> None:
-        async with memory_server(FakeDatabase(), Limits(responses_bytes_max=25_000)) as server:
+        async with memory_server(
+            FakeDatabase(), Limits(header_bytes_max=1000), MemoryBudget(20_000)
+        ) as server:
             client = Client(server)
             client.h2.update_settings({frame.SettingsFrame.INITIAL_WINDOW_SIZE: 0})
             for _ in range(3):

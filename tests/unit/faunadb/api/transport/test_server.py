@@ -20,6 +20,7 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     HANG_S,
     H2Client,
@@ -244,7 +245,7 @@ def test_a_chunked_body_over_the_limit_is_413() -> None:
 def test_partial_bodies_share_one_memory_limit() -> None:
     """Clients that never finish their requests cannot exhaust memory. The next one gets 429."""
     with (
-        running_server(Limits(bodies_bytes_max=100_000)) as server,
+        running_server(memory=MemoryBudget(100_000)) as server,
         contextlib.ExitStack() as stack,
     ):
         head = http1_head(60_000)
@@ -260,7 +261,7 @@ def test_partial_bodies_share_one_memory_limit() -> None:
 @pytest.mark.parametrize("after", [http1_query(), http1_query("1", UPGRADE), b"nonsense\r\n\r\n"])
 def test_upload_without_memory_is_429_whatever_follows_it(after: bytes) -> None:
     """A pipelined request must not receive the response to the one before it."""
-    with running_server(Limits(bodies_bytes_max=500)) as server, connected(server) as sock:
+    with running_server(memory=MemoryBudget(500)) as server, connected(server) as sock:
         sock.sendall(http1_query("x" * 1000) + after)
 
         assert [b"429"] == re.findall(rb"HTTP/1.1 (\d+)", until_closed(sock))
@@ -376,7 +377,7 @@ def test_closing_connection_with_little_unread_output_is_dropped() -> None:
 def test_clients_that_do_not_read_share_one_limit() -> None:
     """Clients that are each within their own limit could still exhaust memory together."""
     with (
-        running_server(Limits(unsent_bytes_max=10_000_000)) as server,
+        running_server(memory=MemoryBudget(8_000_000)) as server,
         contextlib.ExitStack() as stack,
     ):
         socks = [stack.enter_context(connected(server, 4096)) for _ in range(8)]

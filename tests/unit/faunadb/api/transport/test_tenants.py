@@ -12,6 +12,7 @@ import pytest
 
 from faunadb.api.limits import MIB, Limits
 from faunadb.errors import RateLimited
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     H2Client,
     connected,
@@ -80,7 +81,7 @@ def test_exceeded_rate_is_429_with_retry_after(path: str) -> None:
 
 def test_unfinished_uploads_leave_room_for_another_tenant() -> None:
     with (
-        running_server(Limits(bodies_bytes_max=4 * MIB)) as server,
+        running_server(memory=MemoryBudget(4 * MIB)) as server,
         contextlib.ExitStack() as stack,
     ):
         for count in range(1, 5):

@@ -18,6 +18,7 @@ import fauna_client
 from faunadb.api.limits import MIB, Limits
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import Credentials
+from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import connected, http1_head, wait_until
 from support.http_server import ServerThread, query_body, running_server
 
@@ -153,7 +154,7 @@ def test_upload_without_memory_is_429(
     body, http2 = query_body("x" * 4_000_000), framing == "HTTP/2"
     tls = credentials.api_server if https else None
     with (
-        running_server(Limits(bodies_bytes_max=300_000), tls) as server,
+        running_server(tls=tls, memory=MemoryBudget(300_000)) as server,
         httpx.Client(verify=trusting_context(folder), http1=not http2, http2=http2) as client,
     ):
         url, content = f"{server.url}/query/1", iter([body]) if framing == "chunked" else body
@@ -164,10 +165,34 @@ def test_upload_without_memory_is_429(
         assert 0 == server.http_server.state.bodies_bytes
 
 
+@pytest.mark.parametrize("is_upload", [False, True])
+def test_connections_with_grown_buffers_are_renewed_beyond_their_allowance(
+    credentials: Credentials, folder: Path, is_upload: bool
+) -> None:
+    with running_server(Limits(grown_connections_max=1), credentials.api_server) as server:
+        state, closes = server.http_server.state, []
+        server.database.history = [(1001, 0, 1)]
+        server.database.padding = 0 if is_upload else MIB
+        body = b'{"token":"t"}' + b" " * (4 * MIB * is_upload)
+        with (
+            httpx.Client(verify=trusting_context(folder), headers=AUTH, timeout=30) as first,
+            httpx.Client(verify=trusting_context(folder), headers=AUTH, timeout=30) as second,
+        ):
+            for client in (first, second, first):
+                response = client.post(f"{server.url}/feed/1", content=body)
+                assert 200 == response.status_code
+                closes.append("connection" in response.headers)
+
+        assert [False, True, False] == closes
+        wait_until(
+            lambda: (state.memory.client_bytes, state.input.grown_connections_left) == (0, 1)
+        )
+
+
 def test_unread_response_counts_toward_the_limit(credentials: Credentials, folder: Path) -> None:
     """The TLS transport does not report the data that it has passed on to the TCP transport."""
     with (
-        running_server(Limits(unsent_bytes_max=MIB), credentials.api_server) as server,
+        running_server(tls=credentials.api_server, memory=MemoryBudget(MIB)) as server,
         connected(server, 4096) as plain,
     ):
         server.database.padding, server.database.history = 16 * MIB, [(1001, 0, 1)]

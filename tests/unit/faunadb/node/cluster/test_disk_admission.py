@@ -8,7 +8,8 @@ import pytest
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse, Transaction, encode_payload
 from faunadb.node.cluster.disk_admission import append_cost
-from faunadb.node.leader.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
+from faunadb.node.leader.leader import NO_SPACE, NO_SPACE_LEFT
+from faunadb.node.tenants.budget import BACKLOG_BYTES_MAX
 from faunadb.ports import WriteCost
 from faunadb.raft.entries import Entry, EntryKind, Index, Term, join_entries
 from faunadb.store.catalog.definitions import SYNC_BUILD_DOCUMENTS_MAX
@@ -146,14 +147,15 @@ def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     for host in three.others(leader):
         stall_log(host)
     text = f'A.create({{big: "{"y" * 60_000}"}}).id'
-    responses = [leader.submit(query(text)) for _ in range(BACKLOG_BYTES_MAX // 60_000 + 20)]
+    fitting = BACKLOG_BYTES_MAX * 5 // 4 // 60_000  # with the reserve for small writes
+    responses = [leader.submit(query(text)) for _ in range(fitting + 10)]
     three.pump()
     early = [outcomes[0] for outcomes in responses if outcomes]
     for host in three.others(leader):
         host.log.stalled = False
     three.tick(20)
 
-    assert {BACKLOG_FULL} == {rejection_message(response) for response in early}
+    assert all("no memory for this write" in rejection_message(response) for response in early)
     assert 0 < len(early) < 25
     assert {200, TooManyPending} == set(statuses([outcomes[0] for outcomes in responses]))
     assert leader.member.leadership.leader is not None

@@ -27,10 +27,10 @@ from faunadb.model.codec import (
 )
 from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
-from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, Leader
-from faunadb.node.leader.proposals import BACKLOG_BYTES_MAX
+from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, UNCOMMITTED_BYTES_MAX, Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
+from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, Term
 from faunadb.store.replicated.idempotency import REQUEST_HORIZON_US, IdempotencyRecord
@@ -134,6 +134,7 @@ class LeaderHarness:
             clock=self.clock,
             cluster_clock=self,
             admission=self,
+            memory=MemoryBudget(),
             reservation_counts=ReservationCounts(),
         )
         if granted:
@@ -286,9 +287,9 @@ def test_rejected_write_is_not_proposed() -> None:
     assert [TooManyPending] == statuses(harness.submit())
     harness.tip.is_open, harness.has_space = True, False
     assert [TooManyPending] == statuses(harness.submit())
-    harness.has_space, harness.uncommitted_bytes = True, BACKLOG_BYTES_MAX + 1
+    harness.has_space, harness.uncommitted_bytes = True, UNCOMMITTED_BYTES_MAX + 1
     assert [TooManyPending] == statuses(harness.submit())
-    harness.uncommitted_bytes = BACKLOG_BYTES_MAX
+    harness.uncommitted_bytes = UNCOMMITTED_BYTES_MAX
     assert [] == harness.submit()
 
     assert 1 == len(harness.commit())

@@ -192,6 +192,7 @@ def test_retry_without_writes_is_logged_only_for_a_writer(
 def test_tenant_cannot_take_all_requests_in_flight(one: Host) -> None:
     hostile, other = create_tenant(one, "t"), create_tenant(one, "other")
     large = query("1" + " " * 2**20, caller=hostile)
+    one.member.memory.clients.take((), one.member.memory.large_bytes - 48 * 2**20)
 
     refused = [outcome for _ in range(48) for outcome in one.submit(large)]
 

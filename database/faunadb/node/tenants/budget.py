@@ -1,0 +1,95 @@
+"""The memory that requests in flight may hold on a member.
+
+`server/process/memory.py` derives the two sizes from the container's limit.
+
+`clients` counts request bodies, forwarded queries, results that are being read from workers and
+unread responses. Its last third is kept from large work, so small requests and the responses to
+admitted work still fit when large requests have filled the rest.
+
+`backlog` counts log entries from their evaluation until they are in the store. Nothing in `clients`
+draws on it, so slow clients cannot delay replication.
+
+Invariants: a caller asks before its work has any effect. `take` never fails, so the response to a
+proposed write is counted but never refused.
+"""
+
+from collections import Counter
+from collections.abc import Callable
+from enum import StrEnum
+
+from faunadb.errors import TooManyPending
+from faunadb.node.tenants.shares import Shares
+from faunadb.node.tenants.tenant import TenantPath
+
+MIB = 1024 * 1024
+SMALL_BYTES = 64 * 1024  # the largest query, result or write that may use the reserves
+REQUEST_BYTES = 4096  # the objects of a request in flight, apart from its body
+# A tenant can always hold two thirds of an otherwise free budget (see `shares.py`). The minimums
+# therefore admit a result of 32 MiB and the largest log entry.
+LARGE_BYTES_MIN, LARGE_BYTES_MAX = 50 * MIB, 256 * MIB
+BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX = 26 * MIB, 32 * MIB
+WRITE_BYTES_MAX = 17 * MIB  # no write counts more, so that each one fits when it is alone
+
+
+class Refusal(StrEnum):
+    """The work that did not fit. The values are labels of a metric."""
+
+    REQUEST = "request"
+    RESULT = "result"
+    WRITE = "write"
+    UNREAD_RESPONSE = "unread_response"  # its connection was closed
+    APPEND = "append"  # the leader sends the entries again
+
+
+class MemoryBudget:
+    """Decides whether work fits. `large_bytes` is the part of `clients` that large work may use."""
+
+    def __init__(
+        self, large_bytes: int = LARGE_BYTES_MAX, backlog_bytes: int = BACKLOG_BYTES_MAX
+    ) -> None:
+        self.large_bytes, self.backlog_bytes = large_bytes, backlog_bytes
+        self.clients, self.backlog = Shares(large_bytes), Shares(backlog_bytes)
+        self.refusals = Counter(dict.fromkeys(Refusal, 0))
+        self._queues: list[Callable[[], int]] = []
+        self._unstored_bytes = 0
+
+    @property
+    def client_bytes(self) -> int:
+        """The memory that `clients` and the watched queues hold."""
+        return self.clients.used + sum(queued_bytes() for queued_bytes in self._queues)
+
+    def watch(self, queued_bytes: Callable[[], int]) -> None:
+        """Subtract a queue of messages for other members from the room for large work."""
+        self._queues.append(queued_bytes)
+
+    def fits(self, tenant: TenantPath, size_bytes: int, *, is_small: bool) -> bool:
+        """Return whether the tenant may take `size_bytes` more of `clients`."""
+        extra_bytes = self.large_bytes // 2 if is_small else self.clients.used - self.client_bytes
+        return self.clients.allows(tenant, size_bytes, extra_bytes)
+
+    def fits_result(self, tenant: TenantPath, size_bytes: int) -> bool:
+        """Return whether a result may be kept. A small one was admitted with its request."""
+        return size_bytes <= SMALL_BYTES or self.fits(tenant, size_bytes, is_small=False)
+
+    def fits_unread(self, tenant: TenantPath) -> bool:
+        """Return whether the tenant's connections may keep their unread responses."""
+        return self.clients.allows(tenant, 0, self.large_bytes // 4)
+
+    def fits_write(self, tenant: TenantPath, size_bytes: int) -> bool:
+        """Return whether the tenant may take `size_bytes` more of `backlog`."""
+        extra_bytes = self.backlog_bytes // 4 if size_bytes <= SMALL_BYTES else 0
+        return self.backlog.allows(tenant, size_bytes, extra_bytes)
+
+    def count_unstored(self, size_bytes: int) -> None:
+        """Record the current size of the applied entries that have not reached the store."""
+        self.backlog.take((), size_bytes - self._unstored_bytes)
+        self._unstored_bytes = size_bytes
+
+    def refuse(self, refusal: Refusal) -> TooManyPending:
+        """Count a request, result or write that does not fit, and return its error."""
+        self.refusals[refusal] += 1
+        return TooManyPending(
+            f"The member has no memory for this {refusal} now, or this database or key has used up"
+            " its share. Nothing was applied. Retry later, and send fewer large requests at once.",
+            retry_after_s=1,
+        )

@@ -1,0 +1,143 @@
+"""Tests of the memory budget, alone and on in-memory members."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from faunadb.api.auth.header import Authenticator
+from faunadb.errors import TooManyPending
+from faunadb.node.requests import Outcome
+from faunadb.node.tenants.budget import MIB, SMALL_BYTES, MemoryBudget, Refusal
+from faunadb.raft.entries import Index
+from support.node import Cluster, Host
+from support.node.cluster import query
+from support.node.helpers import stall_log, statuses
+
+VICTIM = (99, -1)
+TEXT = 'let s = Array.sequence(0, 17).fold("x", (s, _) => s + s)\n'  # 128 KiB
+
+
+def small_cluster() -> tuple[Cluster, Host]:
+    cluster = Cluster(3, make_memory=lambda: MemoryBudget(MIB, MIB))
+    leader = cluster.elect()
+    leader.data("Collection.create({name: 'A'}).name")
+    return cluster, leader
+
+
+def run_jobs(cluster: Cluster) -> None:
+    cluster.pump()
+    for host in cluster.hosts:
+        while host.workers.jobs:
+            host.workers.evaluate()()
+    cluster.pump()
+
+
+@pytest.mark.parametrize("tenants", [[()], [(1, -1)], [(n, -1) for n in range(1, 30)]])
+def test_small_work_fits_when_large_work_has_filled_the_budget(
+    tenants: list[tuple[int, ...]],
+) -> None:
+    memory, size_bytes = MemoryBudget(8 * MIB, 8 * MIB), SMALL_BYTES + 1
+    for tenant in tenants:
+        while memory.fits(tenant, size_bytes, is_small=False):
+            memory.clients.take(tenant, size_bytes)
+        while memory.fits_unread(tenant):
+            memory.clients.take(tenant, size_bytes)
+        memory.clients.release(tenant, size_bytes)  # that connection is closed
+        while memory.fits_write(tenant, size_bytes):
+            memory.backlog.take(tenant, size_bytes)
+    memory.watch(lambda: 100 * MIB)
+
+    assert not memory.fits_result(VICTIM, size_bytes)
+    assert memory.fits(VICTIM, SMALL_BYTES, is_small=True)
+    assert memory.fits_write(VICTIM, SMALL_BYTES)
+
+
+def test_proposed_write_gets_its_response_although_the_budget_has_filled() -> None:
+    cluster, leader = small_cluster()
+    for host in cluster.others(leader):
+        stall_log(host)
+    outcomes = [host.submit(query(TEXT + "A.create({s: s}).s")) for host in cluster.hosts]
+    run_jobs(cluster)
+    assert [[]] * 3 == outcomes
+
+    for host in cluster.hosts:
+        host.member.memory.clients.take((), 10 * MIB)
+        host.member.memory.backlog.take((), 10 * MIB)
+        host.log.stalled = False
+    cluster.tick(20)
+
+    assert [[200]] * 3 == list(map(statuses, outcomes))
+
+
+def test_follower_refuses_large_appends_while_its_store_is_behind(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster, leader = small_cluster()
+    slow = cluster.others(leader)[0]
+    with monkeypatch.context() as patch:
+        patch.setattr(slow.state, "_flush_for", lambda _: None)
+        patch.setattr(slow.state, "_flush_steps", iter(()))
+        patch.setattr(Host, "is_busy", property(lambda host: host.inbox or host.log.can_sync))
+        for _ in range(30):
+            outcomes = leader.submit(query(TEXT + "A.create({s: s}).id"))
+            run_jobs(cluster)
+            cluster.tick(4)
+            assert [200] == statuses(outcomes)
+        held = slow.member.core.entries_after(Index(slow.state.stored))
+
+        assert sum(len(entry.raw) for entry in held) < 1.5 * MIB
+        assert slow.member.memory.refusals[Refusal.APPEND]
+
+    slow.state.flush()
+    cluster.tick(100)
+    assert leader.state.applied == slow.state.applied
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_refused_work_has_no_effect_and_all_memory_is_returned(seed: int) -> None:
+    """Bursts of every kind of request meet stalled disks and changes of the leader."""
+    rng, (cluster, leader) = random.Random(seed), small_cluster()
+    secrets = ["secret", leader.data("Key.create({role: 'server'}).secret")]
+    callers = [Authenticator("secret").caller(f"Bearer {secret}") for secret in secrets]
+    kinds = (
+        "A.create({id: ID}).id",
+        TEXT + "A.create({id: ID, s: s}).id",
+        TEXT + "A.create({id: ID})\ns",
+        TEXT + "if (false) A.create({id: ID}) else s",
+        "A.create({id: ID}).id //" + "x" * 100_000,
+        TEXT + "s",
+    )
+    sent: list[tuple[str, list[Outcome]]] = []
+    for _ in range(8):
+        for host in cluster.hosts:
+            host.log.stalled = rng.random() < 0.3
+        for _ in range(rng.randrange(30)):
+            kind, host = rng.choice(kinds), rng.choice(cluster.hosts)
+            text = kind.replace("ID", str(len(sent)))
+            sent.append((kind, host.submit(query(text, caller=rng.choice(callers)))))
+        run_jobs(cluster)
+        if rng.random() < 0.3:
+            cluster.isolate(rng.choice(cluster.hosts))
+            cluster.tick(120)
+            cluster.heal()
+        cluster.tick(5)
+    for host in cluster.hosts:
+        host.log.stalled = False
+    for _ in range(10):
+        run_jobs(cluster)
+        cluster.tick(20)
+    cluster.tick(20)
+    run_jobs(cluster)
+
+    counts = Counter(statuses(outcomes)[0] for _, outcomes in sent)
+    assert counts[200]
+    assert counts[TooManyPending]
+    for number, (kind, outcomes) in enumerate(sent):
+        (status,) = statuses(outcomes)
+        if status in {200, TooManyPending}:
+            is_written = status == 200 and "A.create" in kind and "false" not in kind
+            assert is_written == leader.data(f"A.byId({number}).exists()")
+    cluster.tick(10)
+    budgets = [host.member.memory for host in cluster.hosts]
+    assert [(0, 0)] * 3 == [(each.client_bytes, each.backlog.used) for each in budgets]
