@@ -7,12 +7,12 @@ Functions of client-supplied text use `memoized`. They share one cache, `MEMO`, 
 sizes at startup (`server/process/memory.py`). It also sizes `CACHES`, which limits the sum of all
 caches.
 
-Note: `MEMO` is not locked. A process evaluates queries on one thread only.
+Note: nothing here is locked, and an entry added to one `SizedCache` can evict those of another. A
+process must use them on one thread only.
 """
 
 import string
 import sys
-import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ _DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits
 
 
 class CacheTotal:
-    """A limit on the sum of the caches that the main thread has created. The largest shrinks."""
+    """A limit on the sum of all caches. The largest one shrinks first."""
 
     def __init__(self) -> None:
         self.bytes_max = sys.maxsize
@@ -70,15 +70,13 @@ class SizedCache(Generic[K, V]):
     rebuild it for every lookup. Values must not be None.
     """
 
-    __slots__ = ("__weakref__", "_entries", "_entries_max", "_total", "bytes_max", "size_bytes")
+    __slots__ = ("__weakref__", "_entries", "_entries_max", "bytes_max", "size_bytes")
 
     def __init__(self, bytes_max: int, entries_max: int = sys.maxsize) -> None:
         self.bytes_max, self._entries_max = bytes_max, entries_max
         self.size_bytes = 0
         self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()  # least recent first
-        self._total = CACHES if threading.current_thread() is threading.main_thread() else None
-        if self._total is not None:
-            self._total.caches.add(self)
+        CACHES.caches.add(self)
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -102,8 +100,7 @@ class SizedCache(Generic[K, V]):
             self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
         entries[key] = value, size_bytes
         self.size_bytes += size_bytes
-        if self._total is not None:
-            self._total.added(size_bytes)
+        CACHES.added(size_bytes)
 
     def pop(self, key: K) -> V | None:
         entry = self._entries.pop(key, None)
