@@ -36,6 +36,13 @@ MUTATIONS = (
         test=f"{NODE}/tenants/test_budget.py::test_follower_refuses_large_appends_while_its_store_is_behind",
     ),
     Mutation(
+        name="forwarded queries fill the peer queue of log entries",
+        file="net/channel.py",
+        old="(0 if is_node else self.queued_node_bytes)",
+        new="0",
+        test="tests/unit/faunadb/net/test_channel.py::test_forwarded_queries_cannot_take_the_room_of_log_entries",
+    ),
+    Mutation(
         name="former leader keeps the memory of its proposals",
         file="node/leader/proposals.py",
         old="            self._release(entry)\n            _fail(",

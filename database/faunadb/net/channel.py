@@ -138,16 +138,19 @@ class Channel(asyncio.Protocol):
     def send_bulk(self, kind: FrameType, body: bytes, rest: bytes = b"") -> bool:
         """Queue a bulk frame, and return False if it was dropped.
 
-        `rest` continues `body`, which saves a copy if it is large.
+        `rest` continues `body`, which saves a copy if it is large. Queued NODE frames, which carry
+        clients' queries and responses, do not count against the limit for Raft's frames.
         """
-        if self.closed or self._bulk.size_bytes >= QUEUE_BYTES_MAX:
+        is_node = kind is FrameType.NODE
+        queued_bytes = self._bulk.size_bytes - (0 if is_node else self.queued_node_bytes)
+        if self.closed or queued_bytes >= QUEUE_BYTES_MAX:
             return False
         frame = encode_frame(kind, body, rest)
         if not self._bulk.size_bytes and len(frame) + len(rest) <= self._fragment_bytes():
             self._add_to_write(frame + rest)
         else:
-            self._bulk.add(frame, is_counted=kind is FrameType.NODE)
-            self._bulk.add(rest, is_counted=kind is FrameType.NODE)
+            self._bulk.add(frame, is_counted=is_node)
+            self._bulk.add(rest, is_counted=is_node)
         self._schedule_flush(urgent=True)
         return True
 

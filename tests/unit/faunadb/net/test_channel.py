@@ -279,6 +279,17 @@ def test_frames_of_each_class_arrive_intact_and_in_order(seed: int) -> None:
     run(scenario())
 
 
+def test_forwarded_queries_cannot_take_the_room_of_log_entries() -> None:
+    async def scenario() -> None:
+        channel, _ = open_channel()
+        body = bytes(QUEUE_BYTES_MAX // 2)
+
+        for kind in (FrameType.NODE, FrameType.MESSAGE):
+            assert [True, True, False] == [channel.send_bulk(kind, b"", body) for _ in range(3)]
+
+    run(scenario())
+
+
 def test_full_bulk_queue_does_not_hold_back_control_frames() -> None:
     async def scenario() -> None:
         channel, transport = open_channel()
