@@ -23,15 +23,22 @@ class Shares:
         self._held: dict[TenantPath, int] = {}
 
     def allows(self, path: TenantPath, amount: int, extra: int = 0) -> bool:
-        """Return whether the tenant may take `amount` more, with `extra` added to the capacity."""
-        free = self._capacity + extra - self.used - amount
-        is_plentiful = self.used + amount <= (HELD_PER_FREE - 1) * free  # no limit below applies
+        """Return whether the tenant may take `amount` more, with `extra` added to the capacity.
+
+        Even with `extra`, a tenant holds at most seven eighths of the capacity, and each of its
+        children a little less. The rest is left for the requests of others that have no `extra`.
+        """
+        capacity, used = self._capacity, self.used + amount
+        free = capacity + extra - used
+        is_plentiful = used <= (HELD_PER_FREE - 1) * min(free, capacity - used)  # no limit applies
         if is_plentiful or not path or path[:1] not in self._held:
             return free >= 0
-        for branch in _branches(path):
+        for depth, branch in enumerate(_branches(path)):
             held = self._held.get(branch)
             if held is None:
                 break  # a newcomer may use the room that its siblings had to leave
+            if held + amount > capacity * 3 // 4 + (capacity // 8 >> depth):
+                return False
             free = min(free, HELD_PER_FREE * free - held - amount)
         return free >= 0
 

@@ -53,6 +53,20 @@ def test_small_work_fits_when_large_work_has_filled_the_budget(
     assert memory.fits_write(VICTIM, SMALL_BYTES)
 
 
+@pytest.mark.parametrize("keys_count", [1, 200])
+def test_small_work_of_one_tenant_leaves_room_for_large_work_of_another(keys_count: int) -> None:
+    memory = MemoryBudget(32 * MIB, 32 * MIB)
+    for tenant in [(1, -key) for key in range(1, keys_count + 1)]:
+        while memory.fits(tenant, SMALL_BYTES, is_small=True):
+            memory.clients.take(tenant, SMALL_BYTES)
+        while memory.fits_write(tenant, SMALL_BYTES):
+            memory.backlog.take(tenant, SMALL_BYTES)
+
+    assert memory.fits_result(VICTIM, 4 * MIB)
+    assert memory.fits_write(VICTIM, 4 * MIB)
+    assert (keys_count == 1) == memory.fits((1, -999), SMALL_BYTES, is_small=True)
+
+
 def test_proposed_write_gets_its_response_although_the_budget_has_filled() -> None:
     cluster, leader = small_cluster()
     for host in cluster.others(leader):
