@@ -48,7 +48,7 @@ from faunadb.errors import Corrupt, DeadlineExceeded, FaunaError, Malformed, Too
 from faunadb.node.requests import CANCELLED, Query
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.tenants.budget import SMALL_BYTES, WRITE_BYTES_MAX, MemoryBudget, Refusal
-from faunadb.node.workers.jobs import JobDone, JobTooSlow, WorkerDied, Workers
+from faunadb.node.workers.jobs import RESULT_BYTES_MAX, JobDone, JobTooSlow, WorkerDied, Workers
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     LENGTH,
@@ -373,10 +373,11 @@ class _Worker(msgspec.Struct):
 def _result_bytes(task: _Task, length: int) -> tuple[int, int]:
     """Return what a result counts in the budget's `clients` and `backlog`.
 
-    Any part of a write's result can be its response or its log entry.
+    Any part of a write's result can be its response or its log entry. The counts are limited so
+    that every result fits when it is alone.
     """
     if not task.term:
-        return length, 0
+        return min(length, RESULT_BYTES_MAX), 0
     return min(length, WRITE_BYTES_MAX), min(length, WRITE_BYTES_MAX)
 
 
