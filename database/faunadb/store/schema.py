@@ -134,11 +134,6 @@ class SchemaCache:
         return schema
 
 
-def load_schema(reader: Reader, scope: int, ts: int) -> Schema:
-    """Like `SchemaCache.at`, but without a cache, so that any thread may call it."""
-    return _SchemaLoad(scope, schema_version(reader, scope, ts)).finish(reader)
-
-
 def definition_bytes(coll: int, raw: bytes) -> int:
     """Return what a stored version in the collection `coll` adds to `Schema.size_bytes`."""
     return 0 if raw == mvcc.DELETED else _EXPANSION.get(coll, 0) * len(raw)

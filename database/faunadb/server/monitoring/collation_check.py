@@ -10,7 +10,7 @@ from faunadb.store.catalog.databases import all_databases
 from faunadb.store.indexes.entries import check_collation
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import read_metadata
-from faunadb.store.schema import load_schema
+from faunadb.store.schema import load_schema, schema_version
 
 
 class CollationCheck:
@@ -24,7 +24,8 @@ class CollationCheck:
         """Check every database, and log one error for each index that is not known yet."""
         ts, found = read_metadata(reader).last_ts, set()
         for scope, path in all_databases(reader, ts):
-            for coll in load_schema(reader, scope, ts).collections.values():
+            schema = load_schema(reader, scope, schema_version(reader, scope, ts))
+            for coll in schema.collections.values():
                 for index in (*coll.indexes, *(coll.staged.indexes if coll.staged else ())):
                     try:
                         check_collation(index)
