@@ -3,7 +3,7 @@
 Clients use TLS, as they do by default on Kubernetes.
 
 To add an attack, write a function that returns its requests, and add it to `BURSTS` or
-`EXPANSIONS`. Each attack runs alone, and all bursts also run at once. Meanwhile, another tenant
+`EXPANSIONS`. Each attack runs alone, and all of them also run at once. Meanwhile, another tenant
 sends small queries to all members, without retries. Run with `-s` to see the measurements.
 
 Note: CPU starvation also causes elections. On a busy machine, set `FAUNA_TEST_ELECTION_TIMEOUT_MS`,
@@ -197,11 +197,17 @@ EXPANSIONS: dict[str, Attack] = {
     "expansion_in_index_build": index_on_costly_field,
     "expansion_of_long_names": long_names,
 }
+
+
+def combined(*attacks: Attack) -> Attack:
+    return lambda target: [request for attack in attacks for request in attack(target)]
+
+
 ATTACKS: dict[str, Attack] = {
     "control": lambda target: target.requests(1, "1", UNREAD_S),
     **BURSTS,
-    "mixed": lambda target: [each for burst in BURSTS.values() for each in burst(target)],
     **EXPANSIONS,
+    "mixed": combined(*BURSTS.values(), *EXPANSIONS.values()),
 }
 
 
