@@ -82,10 +82,9 @@ class RunningMember:
     ) -> None:
         self._loop, self.files, self.peers = asyncio.get_running_loop(), opener.files, peers
         self.settings, (self.directory, restored) = settings, opened
-        identity, plan = self.directory.identity, current_plan()
-        self.memory_plan = plan
+        identity = self.directory.identity
+        plan = self.memory_plan = current_plan()
         clock, random = SystemClock(), SystemRandom()
-        process = random.bytes(16)
         logger = self.logger = Logger(settings.log_format, settings.name, settings.log_level)
         key, incarnation = identity.cursor_key, incarnation_bytes(identity)
         assert len(key) == KEY_BYTES, "`DirectoryOpener.open` ensures a cursor key"
@@ -104,7 +103,7 @@ class RunningMember:
         self.state = AppliedState(
             self.directory.state,
             clock,
-            process,
+            random.bytes(16),
             change_cache_keys=settings.tuning.change_cache_keys,
             conflict_window_bytes=plan.conflict_window_bytes,
         )

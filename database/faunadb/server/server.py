@@ -43,6 +43,7 @@ from faunadb.server.process.descriptors import claim_descriptors
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail
 from faunadb.server.process.log import Logger
 from faunadb.server.process.memory import (
+    MemoryPlan,
     configure_malloc,
     current_plan,
     trim_heap_periodically,
@@ -91,22 +92,10 @@ class MemberServer:
         plan = current_plan()
         if credentials.api_server is not None:
             clients_max = min(clients_max, plan.tls_connections_max)
-        tuning = settings.tuning
-        limits = Limits(
-            connections_max=clients_max,
-            grown_connections_max=plan.grown_connections_max,
-            anonymous_bytes_max=plan.anonymous_bytes_max,
-            query_s=tuning.query_timeout_s,
-            idle_s=tuning.idle_timeout_s,
-            connection_age_s=tuning.max_connection_age_s,
-            jwks_allowed=tuning.jwks_allowed,
-            allows_http2=settings.allows_http2,
-            streams_changes_max=plan.stream_changes_max,
-        )
         self._http_server = HttpServer(
             self._database,
             authenticator,
-            limits,
+            _client_limits(settings, plan, clients_max),
             BrowserPolicy(
                 settings.cors_origins,
                 settings.is_development,
@@ -116,7 +105,7 @@ class MemberServer:
             self._log.audit,
             memory=plan.budget(),
         )
-        http_state = self._http_server.state
+        http_state, tuning = self._http_server.state, settings.tuning
         self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
         self._admin_service = AdminService(
             startup,
@@ -334,3 +323,18 @@ async def serve_member(settings: MemberSettings) -> None:
         )
     configure_malloc()
     await MemberServer(settings, credentials).run()
+
+
+def _client_limits(settings: MemberSettings, plan: MemoryPlan, connections_max: int) -> Limits:
+    tuning = settings.tuning
+    return Limits(
+        connections_max=connections_max,
+        grown_connections_max=plan.grown_connections_max,
+        anonymous_bytes_max=plan.anonymous_bytes_max,
+        query_s=tuning.query_timeout_s,
+        idle_s=tuning.idle_timeout_s,
+        connection_age_s=tuning.max_connection_age_s,
+        jwks_allowed=tuning.jwks_allowed,
+        allows_http2=settings.allows_http2,
+        streams_changes_max=plan.stream_changes_max,
+    )

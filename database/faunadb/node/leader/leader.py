@@ -485,8 +485,10 @@ class Leader:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif refusal := self._check_backlog(query, evaluated):
-            done(refusal)
+        elif self._core.uncommitted_bytes + self.proposals.payload_bytes > UNCOMMITTED_BYTES_MAX:
+            done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
+        elif not self._memory.fits_write(*_share(query, evaluated)):
+            done(self._memory.refuse(Refusal.WRITE))
         elif (
             writes
             and evaluated.effects.quotas
@@ -500,14 +502,6 @@ class Leader:
                 self._propose_write(write, evaluated, ts, cost, sealed)
             else:
                 self._propose_alone(write, evaluated, ts, cost)
-
-    def _check_backlog(self, query: Query, evaluated: Evaluated) -> TooManyPending | None:
-        """Return the error for a write that does not fit beside those that are not stored yet."""
-        if self._core.uncommitted_bytes + self.proposals.payload_bytes > UNCOMMITTED_BYTES_MAX:
-            return TooManyPending(BACKLOG_FULL, retry_after_s=1)
-        if not self._memory.fits_write(*_share(query, evaluated)):
-            return self._memory.refuse(Refusal.WRITE)
-        return None
 
     def _propose_alone(self, write: Write, evaluated: Evaluated, ts: int, cost: WriteCost) -> None:
         """Propose a write in an entry of its own, or hold it back or refuse it (safety rule 21)."""
