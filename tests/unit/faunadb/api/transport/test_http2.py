@@ -163,7 +163,7 @@ def test_unread_responses_close_the_connection_at_their_limit() -> None:
             client.h2.update_settings({frame.SettingsFrame.INITIAL_WINDOW_SIZE: 0})
             for _ in range(3):
                 assert not client.connection.is_closed
-                client.request(query_body("x" * 10_000))
+                client.request(query_body("x" * 9000))
                 await client.exchange()
             assert client.connection.is_closed
 

@@ -14,6 +14,7 @@ from faunadb.api.responses import Respond, Response
 from faunadb.api.transport import http2
 from faunadb.api.transport.server_state import ServerState
 from faunadb.node.requests import Caller
+from faunadb.node.tenants.budget import MemoryBudget
 
 PING = [(":method", "GET"), (":path", "/ping"), (":scheme", "http"), (":authority", "x")]
 LIMITS = Limits(requests_per_connection_max=2)
@@ -28,7 +29,7 @@ class Connection:
         routes = Mock(handle=self.handle, gate=gate, tenant=lambda *_: ())
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.writes: list[bytes] = []
-        self.state = ServerState(routes, limits, lambda: self.now_s)
+        self.state = ServerState(routes, limits, MemoryBudget(), lambda: self.now_s)
         self.server = http2.Http2(self.state, fake, Mock(request_bytes=0))
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()

@@ -20,6 +20,7 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
+from faunadb.model.codec import QueryResponse
 from faunadb.node.tenants.budget import MemoryBudget
 from support.http_client import (
     HANG_S,
@@ -380,10 +381,10 @@ def test_clients_that_do_not_read_share_one_limit() -> None:
         running_server(memory=MemoryBudget(8_000_000)) as server,
         contextlib.ExitStack() as stack,
     ):
+        server.database.outcome = QueryResponse(200, b"1" * 7_000_000, "", 1, 1)
         socks = [stack.enter_context(connected(server, 4096)) for _ in range(8)]
         for sock in socks:
-            with contextlib.suppress(ConnectionError, TimeoutError):
-                sock.sendall(http1_query("x" * 7_000_000))
+            sock.sendall(http1_query())
         wait_until(lambda: server.http_server.state.connections < len(socks))
         wait_until(lambda: server.http_server.state.unsent_bytes <= 10_000_000)
 

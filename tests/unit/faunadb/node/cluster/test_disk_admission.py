@@ -147,8 +147,8 @@ def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     for host in three.others(leader):
         stall_log(host)
     text = f'A.create({{big: "{"y" * 60_000}"}}).id'
-    fitting = BACKLOG_BYTES_MAX * 5 // 4 // 60_000  # with the reserve for small writes
-    responses = [leader.submit(query(text)) for _ in range(fitting + 10)]
+    fitting = BACKLOG_BYTES_MAX * 5 // 4 // 62_000  # with the reserve for small writes
+    responses = [leader.submit(query(text)) for _ in range(fitting + 20)]
     three.pump()
     early = [outcomes[0] for outcomes in responses if outcomes]
     for host in three.others(leader):
