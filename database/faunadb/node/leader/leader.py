@@ -485,10 +485,12 @@ class Leader:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= write.deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif self._core.uncommitted_bytes + self.proposals.payload_bytes > UNCOMMITTED_BYTES_MAX:
-            done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
-        elif not self._memory.fits_write(*_share(query, evaluated)):
-            done(self._memory.refuse(Refusal.WRITE))
+        elif refusal := _check_backlog(
+            self._memory,
+            self._core.uncommitted_bytes + self.proposals.payload_bytes,
+            _share(query, evaluated),
+        ):
+            done(refusal)
         elif (
             writes
             and evaluated.effects.quotas
@@ -645,6 +647,15 @@ def _share(query: Query, evaluated: Evaluated) -> tuple[TenantPath, int]:
     size_bytes += PAIR_BYTES * (len(effects.writes) + len(effects.deferred))
     size_bytes = max(size_bytes, BACKLOG_BYTES_MAX // PROPOSALS_PENDING_MAX)
     return query.tenant.path, min(size_bytes, WRITE_BYTES_MAX)
+
+
+def _check_backlog(
+    memory: MemoryBudget, uncommitted_bytes: int, share: tuple[TenantPath, int]
+) -> TooManyPending | None:
+    """Return the error for a write that does not fit beside those that are not stored yet."""
+    if uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
+        return TooManyPending(BACKLOG_FULL, retry_after_s=1)
+    return None if memory.fits_write(*share) else memory.refuse(Refusal.WRITE)
 
 
 def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
