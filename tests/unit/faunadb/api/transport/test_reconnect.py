@@ -30,7 +30,7 @@ class Connection:
         self.now_s, self.output, self.closed = 0.0, b"", False
         self.writes: list[bytes] = []
         self.state = ServerState(routes, limits, MemoryBudget(), lambda: self.now_s)
-        self.server = http2.Http2(self.state, fake, Mock(request_bytes=0))
+        self.server = http2.Http2(self.state, fake, Mock(request_bytes=0, must_reconnect=False))
         self.client = h2.connection.H2Connection()
         self.client.initiate_connection()
 
