@@ -47,7 +47,7 @@ MUTATIONS = (
         file="node/leader/proposals.py",
         old="            self._release(entry)\n            _fail(",
         new="            _fail(",
-        test=f"{NODE}/tenants/test_budget.py::test_refused_work_has_no_effect_and_all_memory_is_returned",
+        test=f"{NODE}/tenants/test_budget.py::test_former_leader_returns_the_memory_of_its_proposals",
     ),
     Mutation(
         name="write replaced by an entry of another term is acknowledged",

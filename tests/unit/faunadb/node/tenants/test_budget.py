@@ -84,6 +84,19 @@ def test_proposed_write_gets_its_response_although_the_budget_has_filled() -> No
     assert [[200]] * 3 == list(map(statuses, outcomes))
 
 
+def test_former_leader_returns_the_memory_of_its_proposals() -> None:
+    cluster, leader = small_cluster()
+    cluster.isolate(leader)
+    leader.submit(query("A.create({}).id"))
+    cluster.pump()
+    assert leader.member.memory.backlog.used
+
+    cluster.tick(200)
+
+    assert leader.member.leadership.leader is None
+    assert 0 == leader.member.memory.backlog.used
+
+
 def test_follower_refuses_large_appends_while_its_store_is_behind(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
