@@ -1,8 +1,8 @@
 """Rules for rolling updates and for rolling back a failed pod template.
 
-Pods are updated one at a time: broken pods first, then learners, then followers, and the leader
-last. The next pod is deleted only after the previous one has caught up and has been Ready for
-`minReadySeconds`.
+Pods are updated one at a time: broken pods and members that are behind first, then learners, then
+followers, and the leader last. The next pod is deleted only after the previous one has caught up
+and has been Ready for `minReadySeconds`.
 
 If a member does not become Ready in time, the rollout stops. The time that it spends catching up
 does not count. The template is recorded as failed and that member returns to the last good
@@ -24,6 +24,7 @@ from fauna_operator.controllers.cluster.plan.scheduling import (
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
+from fauna_operator.model.desired import quorum
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import template_config_map, template_hash
 
@@ -142,6 +143,7 @@ def roll_out(view: View) -> Outcome:
     victim = min(
         outdated,
         key=lambda pod: (
+            not _is_behind(view, pod),  # it may never catch up without the update
             not _has_faulty_sidecar(view, pod),
             pod.member_id == leader.member_id,
             pod.member_id in voters,
@@ -170,6 +172,11 @@ def _has_faulty_sidecar(view: View, pod: Pod) -> bool:
     return not pod.ready and pod.problem is not None and view.healthy(pod.member_id)
 
 
+def _is_behind(view: View, pod: Pod) -> bool:
+    response = view.observed.responses.get(pod.member_id)
+    return response is not None and response.is_behind
+
+
 def _feature_level(view: View) -> int:
     leader = view.observed.leader
     return leader.cluster_feature_level if leader is not None else 1
@@ -177,8 +184,7 @@ def _feature_level(view: View) -> int:
 
 def _is_outdated(view: View, pod: Pod, target_hash: str) -> bool:
     """Return whether a pod needs an update. A working pod may stay on a template that failed."""
-    response = view.observed.responses.get(pod.member_id)
-    works = pod.ready or (response is not None and response.is_behind and not view.overdue(pod))
+    works = pod.ready or (_is_behind(view, pod) and not view.overdue(pod))
     tolerated = view.template_failed and works and pod.template_hash == view.desired_hash
     return pod.template_hash != target_hash and not tolerated
 
@@ -207,11 +213,15 @@ def _members_to_wait_for(view: View, victim: Pod, target_hash: str) -> list[int]
     """Return the members that must be stable before `victim` is restarted."""
     others = [p for p in view.configuration.members if p.id != victim.member_id]
     voters = {peer.id for peer in view.configuration.voters}
+    stable_count = sum(_is_stable(view, voter) for voter in voters - {victim.member_id})
     waiting = []
     for peer in others:
         pod = view.observed.pod(peer.id)
-        if pod is not None and pod.template_hash != target_hash and _has_faulty_sidecar(view, pod):
-            continue  # it counts towards the quorum, and may not become Ready before its own update
+        if pod is not None and pod.template_hash != target_hash:
+            # These may not become Ready before their own update. The first still votes.
+            is_dispensable = _is_behind(view, pod) and stable_count >= quorum(len(voters))
+            if _has_faulty_sidecar(view, pod) or is_dispensable:
+                continue
         updated = pod is not None and pod.template_hash == target_hash and not view.overdue(pod)
         updated = updated and not unschedulable_reason(view, peer.id)
         if (peer.id in voters or updated) and not _is_stable(view, peer.id):

@@ -29,6 +29,29 @@
   voters: [1, 2, 3]
   unreachable: [3]
   actions: [delete Pod orders-3 (update from template GOOD to HASH)]
+- name: member that is behind is updated first, because the update may be its cure
+  templates: {good: GOOD}
+  pvcs: [1, 2, 3]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD, ready: false}]
+  voters: [1, 2, 3]
+  behind: [3]
+  actions: [delete Pod orders-3 (update from template GOOD to HASH)]
+- name: members that are behind do not wait for each other if the others are a quorum
+  spec: {replicas: 5, voters: 5}
+  identity: {nextMemberID: 6}
+  templates: {good: GOOD}
+  pvcs: [1, 2, 3, 4, 5]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, {member_id: 4, template_hash: GOOD, ready: false}, {member_id: 5, template_hash: GOOD, ready: false}]
+  voters: [1, 2, 3, 4, 5]
+  behind: [4, 5]
+  actions: [delete Pod orders-4 (update from template GOOD to HASH)]
+- name: member that is behind is not restarted while the quorum may need it
+  templates: {good: GOOD}
+  pvcs: [1, 2, 3]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD, ready: false}, {member_id: 3, template_hash: GOOD, ready: false}]
+  voters: [1, 2, 3]
+  behind: [2, 3]
+  blocked: [WaitingForMember]
 - name: waits for a slow pod until memberReadyTimeout
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
