@@ -338,6 +338,7 @@ class Member:
             majority_applied=core.majority_applied,
             sync_s=self._log.oldest_sync_age_s(),
             leader_silent_s=core.leader_silent_ticks * TICK_S,
+            leader_unreached_s=core.leader_unreached_ticks * TICK_S,
             knows_leader=bool(self.leadership.leader_id),
             is_leading=self.leadership.leader is not None,
         )

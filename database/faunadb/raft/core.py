@@ -182,6 +182,11 @@ class Core:
         return 0 if self._s.role is Role.LEADER else self._s.now - self._s.contact_at
 
     @property
+    def leader_unreached_ticks(self) -> int:
+        """Ticks since a response is known to have reached a leader, or since startup."""
+        return 0 if self._s.role is Role.LEADER else self._s.now - self._s.reached_at
+
+    @property
     def election_timeout_ticks(self) -> int:
         """The time that this member currently allows for an election, without the random part."""
         return self._s.timing.election_timeout

@@ -91,6 +91,7 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
     _follow(s, m.sender)
     s.leader_commit = max(s.leader_commit, m.leader_commit)
     s.majority_applied = max(s.majority_applied, m.majority_applied)
+    s.reached_at = max(s.reached_at, s.now - m.unanswered_ticks)
     timing = s.timing
     timing.peer_sync = m.sync_ticks
     if m.round_trip_ticks != timing.round_trip:

@@ -123,8 +123,9 @@ def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
 def _send_heartbeat(s: State, peer: Progress, commit: Index, round_: int) -> None:
     sync = max(s.timing.sync, s.timing.peer_sync)
     round_trip = max(s.timing.round_trip, peer.round_trip.ticks)
+    unanswered = s.now - peer.last_contact_at
     heartbeat = Heartbeat(
-        s.me, s.term, commit, round_, sync, round_trip, s.log.commit, s.majority_applied
+        s.me, s.term, commit, round_, sync, round_trip, s.log.commit, s.majority_applied, unanswered
     )
     s.send(peer.member, heartbeat)
 

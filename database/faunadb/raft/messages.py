@@ -128,6 +128,7 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     - `round_trip_ticks` is the round-trip time on which the receiver must base its timeouts.
     - `leader_commit` is the leader's own commit index, and `majority_applied` is the index that a
       quorum has applied. The receiver uses them only to measure its lag.
+    - `unanswered_ticks` is the time since the leader last received a response from the receiver.
     """
 
     sender: _Sender
@@ -138,6 +139,7 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     round_trip_ticks: _Count = 0
     leader_commit: _Index = Index(0)
     majority_applied: _Index = Index(0)
+    unanswered_ticks: _Count = 0
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):

@@ -131,6 +131,7 @@ class State:
       member. It is set only while the log cannot confirm that.
     - `now` counts the ticks since startup.
     - `contact_at` is when a leader was last in contact, or when this member stopped leading.
+    - `reached_at` is the same for the other direction: when a leader last received a response.
     - `timer_reset_at` is when the election timer was last reset.
     - `timeout` is the current election timeout, or 0 if the next tick must choose a new one.
     - `votes` holds the responses in the current pre-vote or election.
@@ -161,7 +162,7 @@ class State:
         "reads_ready", "send_snapshot", "read_log", "changes", "install_snapshot",
         "proposal_dropped", "_new_entries", "_truncate_from", "_reported_role",
         "_configuration_changed", "joined_before_start", "acknowledged", "leader_commit",
-        "majority_applied",
+        "majority_applied", "reached_at",
     )  # fmt: skip
 
     def __init__(
@@ -184,7 +185,7 @@ class State:
         self.joined_before_start, self.acknowledged = self.joined, NO_ENTRY
         self.role = self.passive_role()
 
-        self.now = self.contact_at = self.timer_reset_at = 0
+        self.now = self.contact_at = self.reached_at = self.timer_reset_at = 0
         self.timeout = 0
         self.votes: dict[MemberId, bool] = {}
         self.yielded_in_term: Term | None = None
@@ -340,7 +341,7 @@ class State:
             self.role = self.passive_role()
 
     def _stop_leading(self) -> None:
-        self.contact_at = self.now
+        self.contact_at = self.reached_at = self.now
         self.drop_reads()
         self.peers = {}
         self.uncommitted_bytes = 0

@@ -33,6 +33,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     - `leader_commit` and `majority_applied` are the highest values that any leader has reported.
     - `sync_s` is the age of the pending WAL sync.
     - `leader_silent_s` is the time since the last contact with a leader, or since startup.
+    - `leader_unreached_s` is the time since a leader last received a response from this member.
     - `knows_leader` is true if a leader has been in contact in the current term.
     - `is_leading` is true on a leader that evaluates queries.
     """
@@ -43,6 +44,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     majority_applied: int
     sync_s: float = 0.0
     leader_silent_s: float = 0.0
+    leader_unreached_s: float = 0.0
     knows_leader: bool = True
     is_leading: bool = False
 
@@ -120,5 +122,6 @@ class Readiness:
         if self._is_starting:
             return "catching_up" if self.lag_s >= CAUGHT_UP_LAG_S or self.is_behind else "starting"
         limit_s = CAUGHT_UP_LAG_S if self.is_behind else LAG_S_MAX
-        is_lagging = self.lag_s >= limit_s and majority_lag_s >= MAJORITY_LEAD_S
-        return "catching_up" if is_lagging else "serving"
+        if self.lag_s >= limit_s and majority_lag_s >= MAJORITY_LEAD_S:
+            return "catching_up"
+        return "no_leader" if sample.leader_unreached_s >= LEADER_SILENT_S_MAX else "serving"

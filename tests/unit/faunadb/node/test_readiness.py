@@ -15,6 +15,8 @@ from faunadb.node.cluster.readiness import (
     Readiness,
     Sample,
 )
+from support.node.cluster import Cluster
+from support.node.helpers import SECONDS
 
 STEP_S = 0.125
 RATE = 1000  # entries that the leader commits each second
@@ -179,3 +181,36 @@ def test_member_returns_after_more_samples_than_are_kept(member: Follower) -> No
     )
 
     assert ["serving"] == [state for _, state in changes]
+
+
+def test_follower_whose_messages_are_lost_has_no_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It still receives heartbeats and entries, but can complete no query."""
+    cluster = Cluster(3)
+    victim, other = cluster.others(cluster.elect())
+    cluster.tick(SECONDS)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(victim, "_send", lambda *_: False)
+        cluster.tick(round((LEADER_SILENT_S_MAX - 0.5) * SECONDS))
+        assert "serving" == victim.member.readiness.state
+        cluster.tick(SECONDS)
+        assert "no_leader" == victim.member.readiness.state
+        assert "serving" == other.member.readiness.state
+    cluster.tick(SECONDS // 2)
+
+    assert "serving" == victim.member.readiness.state
+
+
+def test_transfer_of_leadership_changes_no_state() -> None:
+    cluster, changes = Cluster(3), list[str]()
+    leader = cluster.elect()
+    cluster.tick(round(2 * LEADER_SILENT_S_MAX * SECONDS))
+    for host in cluster.hosts:
+        host.member.readiness.on_change = changes.append
+    cluster.delay_ticks = 10
+
+    leader.member.transfer_leadership()
+    cluster.elect(after=leader)
+    cluster.tick(SECONDS)
+
+    assert [] == changes
