@@ -334,6 +334,7 @@ class Member:
         sample = Sample(
             applied=self.state.applied,
             synced=core.synced,
+            commit=core.commit,
             leader_commit=core.leader_commit,
             majority_applied=core.majority_applied,
             sync_s=self._log.oldest_sync_age_s(),

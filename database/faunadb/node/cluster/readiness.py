@@ -30,6 +30,7 @@ SAMPLES_MAX = 600
 class Sample(msgspec.Struct, frozen=True, kw_only=True):
     """A member's position at one moment.
 
+    - `commit` is the last committed entry that this member's own log has.
     - `leader_commit` and `majority_applied` are the highest values that any leader has reported.
     - `sync_s` is the age of the pending WAL sync.
     - `leader_silent_s` is the time since the last contact with a leader, or since startup.
@@ -40,6 +41,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
 
     applied: int
     synced: int
+    commit: int
     leader_commit: int
     majority_applied: int
     sync_s: float = 0.0
@@ -100,11 +102,11 @@ class Readiness:
             self.on_change(state)
 
     def _has_started(self, sample: Sample) -> bool:
-        """Return whether a new process has caught up, as far as it knows if there is no leader."""
+        """Return whether a new process has caught up, with its own log if there is no leader."""
         if sample.is_leading:
             return True
         if sample.leader_silent_s >= LEADER_SILENT_S_MAX:
-            return sample.applied >= sample.leader_commit
+            return sample.applied >= sample.commit
         if self._first_target is None and sample.knows_leader:
             self._first_target = sample.leader_commit
         target = self._first_target

@@ -15,6 +15,7 @@ from faunadb.node.cluster.readiness import (
     Readiness,
     Sample,
 )
+from faunadb.raft.messages import AppendEntries, Message
 from support.node.cluster import Cluster
 from support.node.helpers import SECONDS
 
@@ -42,9 +43,7 @@ class Follower:
         began_s, self.changes = self.now_s, []
         for _ in range(round(seconds / STEP_S)):
             self.now_s += STEP_S
-            healthy = dict.fromkeys(
-                ("applied", "synced", "leader_commit", "majority_applied"), self.commit()
-            )
+            healthy = frozen(self.commit())
             self.readiness.update(Sample(**healthy | fields(self.now_s - began_s)), self.now_s)
         return [(at_s - began_s, state) for at_s, state in self.changes]
 
@@ -60,7 +59,9 @@ def member() -> Follower:
 
 
 def frozen(index: int) -> dict[str, Any]:
-    return dict.fromkeys(("applied", "synced", "leader_commit", "majority_applied"), index)
+    return dict.fromkeys(
+        ("applied", "synced", "commit", "leader_commit", "majority_applied"), index
+    )
 
 
 def test_member_that_stops_applying_leaves_after_the_lag_limit(member: Follower) -> None:
@@ -98,10 +99,8 @@ def test_overload_never_removes_both_followers(seed: int) -> None:
             speeds = [rng.randrange(100), rng.randrange(100)]
         applied = [index + speed for index, speed in zip(applied, speeds, strict=True)]
         for follower, index in zip(followers, applied, strict=True):
-            sample = Sample(
-                applied=index, synced=index, leader_commit=step * 100, majority_applied=max(applied)
-            )
-            follower.update(sample, step * STEP_S)
+            reported = {"leader_commit": step * 100, "majority_applied": max(applied)}
+            follower.update(Sample(**frozen(index) | reported), step * STEP_S)
         states |= {follower.state for follower in followers}
         assert "serving" in [follower.state for follower in followers]
 
@@ -214,3 +213,29 @@ def test_transfer_of_leadership_changes_no_state() -> None:
     cluster.tick(SECONDS)
 
     assert [] == changes
+
+
+def test_restarted_member_is_ready_if_the_quorum_is_lost_before_it_has_caught_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It may be the only member that the Services have left."""
+    cluster = Cluster(3)
+    victim = cluster.hosts[2]
+    receive = victim.member.received
+
+    def drop_entries(nonce: bytes, message: Message) -> None:
+        if not isinstance(message, AppendEntries):
+            receive(nonce, message)
+
+    monkeypatch.setattr(victim.member, "received", drop_entries)
+    cluster.isolate(victim)
+    leader = cluster.elect()
+    cluster.heal()
+    cluster.tick(round(LAG_S_MAX * SECONDS))
+    assert "catching_up" == victim.member.readiness.state
+
+    cluster.isolate(leader)
+    cluster.isolate(victim)
+    cluster.tick(round((LEADER_SILENT_S_MAX + 0.5) * SECONDS))
+
+    assert "no_leader" == victim.member.readiness.state
