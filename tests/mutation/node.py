@@ -6,6 +6,7 @@ TESTS = "tests/unit/faunadb/node"
 JUMPS = f"{TESTS}/cluster/test_clock_jumps.py"
 TIME_KEEPER = "tests/unit/faunadb/server/test_time_keeper.py"
 STALE = f"{TESTS}/routing/test_staleness.py"
+SCHEMAS = "tests/unit/faunadb/fql/test_bounded_schemas.py"
 MEMORY = "tests/unit/faunadb/fql/test_bounded_memory.py"
 BOUNDED = f"{TESTS}/test_bounded_work.py"
 
@@ -203,10 +204,31 @@ MUTATIONS = (
     ),
     Mutation(
         name="documents are decoded without a memory limit",
-        file="store/transaction.py",
-        old="        self._meter.charge_decoding(found.raw)\n",
+        file="store/documents.py",
+        old="    meter.charge_decoding(raw)\n",
         new="",
         test=f"{MEMORY}::test_documents_and_stored_code_are_bounded[Large(2).exists()]",
+    ),
+    Mutation(
+        name="the index of a small collection is built without limits",
+        file="store/catalog/definitions.py",
+        old="buffer.ts, meter_of(buffer.reader))",
+        new="buffer.ts)",
+        test=f"{SCHEMAS}::test_costly_index_of_a_small_collection_is_built_in_a_worker",
+    ),
+    Mutation(
+        name="migrations do not check the time",
+        file="store/documents.py",
+        old="migration.steps, meter.check_time)",
+        new="migration.steps)",
+        test=f"{SCHEMAS}::test_migration_of_a_document_checks_the_time",
+    ),
+    Mutation(
+        name="an index entry is encoded before its columns are charged",
+        file="store/indexes/entries.py",
+        old="if len(row) > _UNCHARGED_COLUMNS_MAX:",
+        new="if False:",
+        test=f"{SCHEMAS}::test_index_that_repeats_a_field_is_bounded",
     ),
     Mutation(
         name="evaluation does not check the time",

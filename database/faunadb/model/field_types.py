@@ -8,6 +8,7 @@ Note: a missing field is equivalent to null, and null fields of objects are neve
 """
 
 from collections.abc import Callable, Mapping
+from itertools import repeat
 from typing import Any
 
 import msgspec
@@ -97,11 +98,16 @@ class AllOf(msgspec.Struct, frozen=True, tag="all"):
 
 
 FieldType = Scalar | Exactly | ReferenceTo | ArrayOf | TupleOf | ObjectOf | OneOf | AllOf
+CheckTime = Callable[[], None]
 ANY, NULL = Scalar("Any"), Scalar("Null")
 
 
-def admits(field_type: FieldType, value: Value) -> bool:
-    """Return True if a stored value conforms to `field_type`. Pass None for a missing field."""
+def admits(field_type: FieldType, value: Value, check_time: CheckTime = lambda: None) -> bool:
+    """Return True if a stored value conforms to `field_type`. Pass None for a missing field.
+
+    The work is the size of the type times that of the value. `check_time` may raise to end it.
+    """
+    check_time()
     match field_type:
         case Scalar(name=name):
             return SCALARS[name](value)
@@ -110,21 +116,25 @@ def admits(field_type: FieldType, value: Value) -> bool:
         case ReferenceTo(coll=coll):
             return isinstance(value, Ref) and value.coll == coll
         case ArrayOf(item=item):
-            return isinstance(value, list) and all(admits(item, one) for one in value)
+            return isinstance(value, list) and all(admits(item, one, check_time) for one in value)
         case TupleOf(items=items):
             if not isinstance(value, list) or len(value) != len(items):
                 return False
-            return all(map(admits, items, value))
+            return all(map(admits, items, value, repeat(check_time)))
         case ObjectOf(fields=fields, rest=rest):
             if not isinstance(value, dict):
                 return False
-            known = all(admits(field, value.get(name)) for name, field in fields.items())
+            known = all(
+                admits(field, value.get(name), check_time) for name, field in fields.items()
+            )
             others = [item for name, item in value.items() if name not in fields]
-            return known and all(rest is not None and admits(rest, item) for item in others)
+            return known and all(
+                rest is not None and admits(rest, item, check_time) for item in others
+            )
         case OneOf(members=members):
-            return any(admits(member, value) for member in members)
+            return any(admits(member, value, check_time) for member in members)
         case AllOf(members=members):
-            return all(admits(member, value) for member in members)
+            return all(admits(member, value, check_time) for member in members)
 
 
 def contains(supertype: FieldType, subtype: FieldType) -> bool:

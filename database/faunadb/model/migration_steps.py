@@ -12,12 +12,12 @@ Note: `Split` fills in its default values even if the field was missing.
 Note: the class names and the field order of the steps are part of the stored format.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Any
 
 import msgspec
 
-from faunadb.model.field_types import FieldType, admits
+from faunadb.model.field_types import CheckTime, FieldType, admits
 from faunadb.model.values import Fields, Value
 
 FieldPath = tuple[str, ...]
@@ -83,13 +83,19 @@ class StoredMigration(msgspec.Struct, frozen=True):
     steps: tuple[Step, ...]
 
 
-def apply_steps(data: Fields, steps: Iterable[Step]) -> Fields:
-    """Return the fields of a document after the steps. `data` is not modified."""
+def apply_steps(
+    data: Fields, steps: Iterable[Step], check_time: CheckTime = lambda: None
+) -> Fields:
+    """Return the fields of a document after the steps. `data` is not modified.
+
+    A tenant chooses the amount of work, so `check_time` is called often. It may raise to end it.
+    """
     conflicts: Fields = {}
     for step in steps:
+        check_time()
         match step:
             case Add():
-                data, conflicts = _add(data, step, conflicts)
+                data, conflicts = _add(data, step, conflicts, check_time)
             case Drop(path=path):
                 data = _without(data, path)
             case Move(source=source, target=target):
@@ -97,33 +103,36 @@ def apply_steps(data: Fields, steps: Iterable[Step]) -> Fields:
                 if value is not None:
                     data = _put(_without(data, source), target, value)
             case Split():
-                data = _split(data, step)
+                data = _split(data, step, check_time)
             case MoveConflicts(into=into):
-                data, conflicts = _merge_into(data, into, conflicts), {}
+                data, conflicts = _merge_into(data, into, conflicts, check_time), {}
             case MoveWildcard(into=into, keep=keep):
-                extra = {name: value for name, value in data.items() if name not in keep}
-                kept = {name: value for name, value in data.items() if name in keep}
-                data = _merge_into(kept, into, extra)
+                names = set(keep)
+                extra = {name: value for name, value in data.items() if name not in names}
+                kept = {name: value for name, value in data.items() if name in names}
+                data = _merge_into(kept, into, extra, check_time)
     return data
 
 
-def _add(data: Fields, step: Add, conflicts: Fields) -> tuple[Fields, Fields]:
+def _add(
+    data: Fields, step: Add, conflicts: Fields, check_time: CheckTime
+) -> tuple[Fields, Fields]:
     for depth in range(1, len(step.path)):
         if _get(data, step.path[:depth]) is None:
             data = _with(data, step.path[:depth], {})
     before = _get(data, step.path)
     if before is not None:
-        if admits(step.field_type, before):
+        if admits(step.field_type, before, check_time):
             return data, conflicts
         data = _without(data, step.path)
         conflicts = _with(conflicts, step.path, before)
     return (data if step.value is None else _with(data, step.path, step.value)), conflicts
 
 
-def _split(data: Fields, step: Split) -> Fields:
+def _split(data: Fields, step: Split, check_time: CheckTime) -> Fields:
     value = _get(data, step.path)
     spilled = step.spilled
-    if value is None or not admits(step.field_type, value):
+    if value is None or not admits(step.field_type, value, check_time):
         spilled = step.spilled if value is None else value
         data = _without(data, step.path)
         if step.value is not None:
@@ -131,21 +140,23 @@ def _split(data: Fields, step: Split) -> Fields:
     return data if spilled is None else _put(data, step.spill, spilled)
 
 
-def _merge_into(data: Fields, into: FieldPath, extra: Fields) -> Fields:
+def _merge_into(data: Fields, into: FieldPath, extra: Fields, check_time: CheckTime) -> Fields:
     """Add fields to the object at `into`, prefixing `_` to any name that is already taken."""
     if not extra:
         return data
     found = _get(data, into)
     target = dict(found) if isinstance(found, dict) else {}
     names: dict[str, str] = {}
+    taken = set(target)
     for name in sorted(extra, key=lambda name: len(name) - len(name.lstrip("_"))):
-        free = _unused_name(name, {**target, **dict.fromkeys(names.values())})
-        names[name] = free
+        check_time()
+        names[name] = _unused_name(name, taken)
+        taken.add(names[name])
     target.update({names[name]: value for name, value in extra.items()})
     return _with(data, into, target)
 
 
-def _unused_name(name: str, taken: Fields) -> str:
+def _unused_name(name: str, taken: Container[str]) -> str:
     while name in taken:
         name = f"_{name}"
     return name

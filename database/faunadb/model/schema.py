@@ -144,6 +144,15 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
         """The indexes in which one document can have several entries."""
         return tuple([index for index in self.indexes if any(path.mva for path in index.paths)])
 
+    @cached_property
+    def indexed_field_names(self) -> frozenset[str]:
+        """The `field_names` of all maintained indexes."""
+        return frozenset().union(*[index.field_names or () for index in self.maintained_indexes])
+
+    @cached_property
+    def computed_field_names(self) -> frozenset[str]:
+        return frozenset([field.name for field in self.computed_fields])
+
     def index(self, name: str) -> IndexDefinition | None:
         """Return the index named `name`, or None if there is none."""
         for index in self.indexes:

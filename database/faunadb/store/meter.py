@@ -22,6 +22,9 @@ class Meter:
 
     __slots__ = ()
 
+    def check_time(self) -> None:
+        """Allow long work to be interrupted here."""
+
     def charge_memory(self, size_bytes: int) -> None:
         """Count work that is about to allocate `size_bytes`."""
 

@@ -59,9 +59,10 @@ class DocumentRows:
 
     def document(self, row: Pair) -> Document:
         key, raw = row
-        self._meter.charge_decoding(raw)
         number, doc_id = _unpack_document(key)
-        return decode_version(raw, mvcc.version_ts(key), number, doc_id, self._coll)
+        return decode_version(
+            raw, mvcc.version_ts(key), number, doc_id, self._coll, meter=self._meter
+        )
 
     def decoder(self, names: Sequence[str]) -> Callable[[Pair], Sequence[Value]]:
         decode = fields_decoder(names)

@@ -235,8 +235,8 @@ class QueryView:
         if found is None:
             return None
         self.bytes_read += len(found.raw)
-        self._meter.charge_decoding(found.raw)
-        return decode_version(found.raw, found.ts, coll, doc_id, self.schema.collections.get(coll))
+        definition = self.schema.collections.get(coll)
+        return decode_version(found.raw, found.ts, coll, doc_id, definition, meter=self._meter)
 
     @property
     def bytes_written(self) -> int:
@@ -441,8 +441,7 @@ class QueryView:
             base = self._buffer.current(prefix)
             state = self._written[prefix] = WrittenDocument(base)
             if base is not None and not base.deleted and (coll.indexes or coll.staged):
-                self._meter.charge_decoding(base.raw)
-                state.indexed = decode_document(base, coll)
+                state.indexed = decode_document(base, coll, self._meter)
         return state
 
     def _entries(
@@ -473,7 +472,8 @@ class QueryView:
         if by_index:
             check_unique(document.id, by_index, stored or {}, self._buffer)
         if (staged := coll.staged) is not None and staged.indexes:
-            entries |= self._entries(staged, staged.maintained_indexes, as_staged(staged, document))
+            migrated = as_staged(staged, document, self._meter)
+            entries |= self._entries(staged, staged.maintained_indexes, migrated)
         return entries
 
     def _check_time_independent(

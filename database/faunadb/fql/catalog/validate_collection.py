@@ -36,6 +36,8 @@ from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse
 from faunadb.model.field_paths import parse_path
 
 Fields = dict[str, Any]
+# Every member parses a definition on its event loop, without interruption.
+DEFINITION_PARTS_MAX = 10_000
 _MEMBER_NAME = re.compile(r"\.\s*(\w+)")
 _REGEX_METHODS = frozenset(
     ("includesRegex", "indexOfRegex", "matches", "matchIndexes", "replaceRegex", "replaceAllRegex",
@@ -45,6 +47,8 @@ _REGEX_METHODS = frozenset(
 
 def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
     """Return all failures of a collection definition. `old` is None for a new collection."""
+    if too_large := _check_size(data):
+        return too_large
     failures = [*names_failures(rt, "Collection", data, old)]
     failures += _check_status_unchanged(data, {} if old is None else definition_fields(rt, old))
     failures += _check_defined_fields(rt, data, {} if old is None else old.data.get("fields", {}))
@@ -63,6 +67,24 @@ def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[Co
             failures.append((((field,),), "Non-negative value required."))
     failures += _check_migrations(data.get("migrations", []))
     return failures
+
+
+def _check_size(data: Fields) -> list[ConstraintFailure]:
+    """Limit the values outside `data`. Each step of an indexed path counts as another one."""
+    count = sum(_count_values(value) for key, value in data.items() if key != "data")
+    count += sum(1 + text.count(".", 1) + text.count("[") for text, _ in _indexed_paths(data))
+    if count <= DEFINITION_PARTS_MAX:
+        return []
+    text = (
+        f"The definition has {count} parts, and the limit is {DEFINITION_PARTS_MAX}. Remove "
+        "fields, indexes, constraints or migrations that have been applied."
+    )
+    return [((), text)]
+
+
+def _count_values(value: Any) -> int:
+    parts = value.values() if type(value) is dict else value if type(value) is list else ()
+    return 1 + sum(map(_count_values, parts))
 
 
 def with_stored_paths(data: Fields) -> Fields:
@@ -188,19 +210,8 @@ def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
     bodies = {name: field["body"] for name, field in data.get("computed_fields", {}).items()}
     if not bodies:
         return
-    covered: list[tuple[str, tuple[str | int, ...]]] = [
-        (item["field"], ("indexes", name, part, position, "field"))
-        for name, index in data.get("indexes", {}).items()
-        for part in ("terms", "values")
-        for position, item in enumerate(index.get(part, []))
-    ]
-    covered += [
-        (_term_path(term), ("constraints", number, "unique"))
-        for number, item in enumerate(data.get("constraints", []))
-        for term in item.get("unique", [])
-    ]
     indexed: dict[Any, str] = {}
-    for text, error_path in covered:
+    for text, error_path in _indexed_paths(data):
         name = _parse_path(text, error_path)[0]
         if name not in bodies:
             continue
@@ -218,6 +229,22 @@ def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
             "punctuation marks. Shorten them, or store the values in the document."
         )
         yield ((("computed_fields",),), message)
+
+
+def _indexed_paths(data: Fields) -> list[tuple[str, tuple[str | int, ...]]]:
+    """Return each path of an index or unique constraint, with its location in the definition."""
+    covered: list[tuple[str, tuple[str | int, ...]]] = [
+        (item["field"], ("indexes", name, part, position, "field"))
+        for name, index in data.get("indexes", {}).items()
+        for part in ("terms", "values")
+        for position, item in enumerate(index.get(part, []))
+    ]
+    covered += [
+        (_term_path(term), ("constraints", number, "unique"))
+        for number, item in enumerate(data.get("constraints", []))
+        for term in item.get("unique", [])
+    ]
+    return covered
 
 
 def _term_path(term: Any) -> str:

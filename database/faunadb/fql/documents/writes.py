@@ -317,7 +317,7 @@ def put(
     stored = fields
     if not NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, fields.values())):
         stored = without_nulls(fields)
-        rt.charge(ENTRY_STEPS * _extra_mva_entries(definition, stored))
+        rt.charge(ENTRY_STEPS * _extra_mva_entries(rt, definition, stored))
     rt.view.put(definition, doc.id, stored, ttl)
     record_write(rt)
     doc.version = Document(definition.id, doc.id, None, stored, ttl)
@@ -328,13 +328,14 @@ def put(
         doc.epoch = -1  # Already expired: force the next read to look it up and find nothing.
 
 
-def _extra_mva_entries(definition: CollectionDefinition, stored: Any) -> int:
+def _extra_mva_entries(rt: Runtime, definition: CollectionDefinition, stored: Any) -> int:
     """Return how many additional index entries multi-value attributes (arrays) produce."""
     found = 0
     for index in definition.mva_indexes:
         count = 1
         for path in index.paths:
             if path.mva and type(items := reduce(_child_value, path.parts, stored)) is list:
+                rt.compiler.check_time()
                 count *= len(flattened(items)) or 1
         found += count - 1
     return found

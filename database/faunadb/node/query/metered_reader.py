@@ -80,6 +80,9 @@ class MeteredReader(Meter):
             yield pair
         self._charge(b"")  # The key that ended the scan.
 
+    def check_time(self) -> None:
+        self._limit.check()
+
     def charge_memory(self, size_bytes: int) -> None:
         self._memory_left -= size_bytes
         if self._memory_left < 0:

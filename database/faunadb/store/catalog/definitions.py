@@ -37,6 +37,7 @@ from faunadb.store.indexes.reuse import (
     with_steps,
 )
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.meter import meter_of, nested_values
 from faunadb.store.schema import (
     BACKING,
     FLOOR,
@@ -49,6 +50,8 @@ from faunadb.store.schema import (
 from faunadb.store.writes.buffer import Buffer
 
 SYNC_BUILD_DOCUMENTS_MAX = 128
+# For all migrations of a collection. Every member decodes them on its event loop at once.
+MIGRATION_VALUES_MAX = 50_000
 
 
 def bump_schema_version(buffer: Buffer) -> None:
@@ -93,6 +96,12 @@ def prepare_collection(
         reusable.check_unique_constraints(shapes(data), backing)
     prepared: Fields = {**data, BACKING: list(backing.values())}
     all_steps = with_steps(before, steps)
+    if steps and len(nested_values(all_steps)) > MIGRATION_VALUES_MAX:
+        raise QueryError(
+            "value_too_large",
+            f"The migrations of a collection are limited to {MIGRATION_VALUES_MAX} values in "
+            "total. Use a smaller backfill value, or copy the documents to a new collection.",
+        )
     if all_steps:
         prepared[STEPS] = all_steps
     floor = _new_floor(doc_id, before, prepared, buffer.ts)
@@ -152,11 +161,11 @@ def stored_collections(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
 
 
 def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new_ids: set[int]) -> None:
-    context = IndexContext(buffer.scope, coll, compute, buffer.ts)
+    context = IndexContext(buffer.scope, coll, compute, buffer.ts, meter_of(buffer.reader))
     indexes = {index.id: index for index in coll.indexes if index.id in new_ids}
     start = keys.collection_prefix(buffer.scope, coll.id)
     for found in list(buffer.live(start, keys.successor(start))):
-        document = decode_document(found, coll)
+        document = decode_document(found, coll, context.meter)
         for index in indexes.values():
             buffer.write(compute_entries(context, index, document).items())
 

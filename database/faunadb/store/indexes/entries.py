@@ -34,6 +34,7 @@ Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 INDEX_KEY_BYTES_MAX = 64_000
 ENTRIES_PER_VERSION_MAX = 10_000  # Per document and index.
 _COLUMN_VALUE_BYTES = 1024  # The memory for finding one term or value of an entry.
+_UNCHARGED_COLUMNS_MAX = 4  # An entry with up to this many is encoded first, and charged then.
 
 
 class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
@@ -112,6 +113,12 @@ def affected_indexes(
     """
     if coll.computed_fields or old.ttl != new.ttl:
         return coll.maintained_indexes
+    changed = {
+        name
+        for name in coll.indexed_field_names
+        # Equality would confuse 1, 1.0 and true.
+        if encode_value(old.data.get(name)) != encode_value(new.data.get(name))
+    }
     affected = []
     for index in coll.maintained_indexes:
         check_collation(index)
@@ -120,9 +127,7 @@ def affected_indexes(
             names is None
             or index.unique
             or index.status is not _COMPLETE
-            # Equality would confuse 1, 1.0 and true.
-            or encode_value([*map(old.data.get, names)])
-            != encode_value([*map(new.data.get, names)])
+            or not changed.isdisjoint(names)
         ):
             affected.append(index)
     return affected
@@ -146,6 +151,10 @@ def entries_for(
     context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
 ) -> dict[bytes, Entry]:
     """Return the result of `compute_entries` for a document that has `row` at `index.paths`."""
+    if len(row) > _UNCHARGED_COLUMNS_MAX:  # Every path can lead to the same large value.
+        for value in row:
+            context.meter.charge_decoding(encode_value(value))
+        context.meter.check_time()
     if row and not index.values and ttl is None and _SINGLE_TERMS.issuperset(map(type, row)):
         encoded = encode_value(row)
         if len(encoded) <= INDEX_KEY_BYTES_MAX:
@@ -165,7 +174,7 @@ def _combined_entries(
     values: Iterable[list[Value]] = (row[term_count:],)
     if list in map(type, row):
         columns = [_column(context, *pair) for pair in zip(index.paths, row, strict=True)]
-        _check_count(index, doc_id, columns)
+        context.meter.charge_memory(8 * len(columns) * _checked_count(index, doc_id, columns))
         terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
     for term in terms:
@@ -194,7 +203,7 @@ def _combined_entries(
     return found
 
 
-def _check_count(index: IndexDefinition, doc_id: int, columns: Sequence[Sequence[Value]]) -> None:
+def _checked_count(index: IndexDefinition, doc_id: int, columns: Sequence[Sequence[Value]]) -> int:
     count = prod(map(len, columns))
     if count > ENTRIES_PER_VERSION_MAX:
         raise QueryError(
@@ -202,6 +211,7 @@ def _check_count(index: IndexDefinition, doc_id: int, columns: Sequence[Sequence
             f"Index entries for doc {doc_id} and index {index.name} are {count}, which "
             f"exceeds the limit of {ENTRIES_PER_VERSION_MAX}",
         )
+    return count
 
 
 def _too_large(key: bytes) -> QueryError:
@@ -229,12 +239,9 @@ def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Docu
         return None if rest else _META[first](document)
     if first == "data":
         return _get_path(document.data, rest)
-    for field in context.coll.computed_fields:
-        if field.name == first:
-            context.meter.charge_memory(_COLUMN_VALUE_BYTES)
-            return _get_path(
-                context.compute(context.coll, field.name, document, context.now_us), rest
-            )
+    if first in context.coll.computed_field_names:
+        context.meter.charge_memory(_COLUMN_VALUE_BYTES)
+        return _get_path(context.compute(context.coll, str(first), document, context.now_us), rest)
     return _get_path(document.data, path)
 
 

@@ -41,9 +41,8 @@ def _entries(
     for version in versions:
         assert version.ts is not None
         if version.live_at(context.now_us):
-            context.meter.charge_decoding(version.raw)
-            entries = compute_entries(context, index, decode_document(version, context.coll))
-            for prefix, entry in entries.items():
+            document = decode_document(version, context.coll, context.meter)
+            for prefix, entry in compute_entries(context, index, document).items():
                 yield prefix + keys.suffix(version.ts), entry.raw
 
 

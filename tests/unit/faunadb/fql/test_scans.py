@@ -275,8 +275,8 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     ids: list[int] = []
     for module in (rows, transaction):
 
-        def decode(*args: Any, inner: Any = module.decode_version) -> Any:
-            document = inner(*args)
+        def decode(*args: Any, inner: Any = module.decode_version, **options: Any) -> Any:
+            document = inner(*args, **options)
             ids.extend([document.id] if document.coll >= 1024 else [])
             return document
 
