@@ -27,8 +27,10 @@ from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects, ReadSet
+from faunadb.text import shortened
 
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
+SUMMARY_CHARS_MAX = 4 * 1024 * 1024  # A character can take four bytes in the member, six in JSON.
 BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
 # The response of such a step is the status of its index.
 BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
@@ -130,13 +132,22 @@ def evaluate_job(
     budget = Budget(STEPS_IN_WORKER, deep=True)
     params = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
     try:
-        if job.term:
-            return _evaluate_write(job, reader, engine, schemas, params)
-        return _evaluate_read(job, reader, engine, schemas, params)
+        evaluate = _evaluate_write if job.term else _evaluate_read
+        return _with_short_summary(evaluate(job, reader, engine, schemas, params))
     except OverBudget as over:
         return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
     except FaunaError as error:
         return error.with_traceback(None)  # The frames would keep the query's memory in use.
+
+
+def _with_short_summary(result: JobResult) -> JobResult:
+    """Cut off the summary, whose length a query chooses, before the member has to decode it."""
+    response = result.response
+    if response is None or len(response.summary) <= SUMMARY_CHARS_MAX:
+        return result
+    summary = shortened(response.summary, SUMMARY_CHARS_MAX)
+    response = msgspec.structs.replace(response, summary=summary)
+    return msgspec.structs.replace(result, response=response)
 
 
 def _evaluate_write(

@@ -24,6 +24,7 @@ from faunadb.node.requests import Outcome, Write
 from faunadb.node.routing.messages import ReadPointRequest
 from faunadb.node.run_queue import SLICE_S
 from faunadb.node.state.applied import BACKLOG_ENTRIES_MAX
+from faunadb.node.workers.jobs import SUMMARY_CHARS_MAX
 from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog.index_backfill import STEP_VISITED_MAX
 from faunadb.store.replicated.overlay import Overlay
@@ -659,3 +660,14 @@ def test_schema_size_is_limited_and_can_always_shrink() -> None:
     create = "Function.create({{name: 'f{}', body: '() => 1', data: {{text: {}}}}})"
     assert [200, 200, 200, 400] == [status(create.format(n, text)) for n in range(4)]
     assert 200 == status("Function.byName('f0')!.delete()\n" + create.format(4, text))
+
+
+def test_long_summary_is_cut_off_in_the_worker() -> None:
+    leader = start()
+    text = 'let s = Array.sequence(0, 20).fold("x", (s, _) => s + s)\n' + "log(s)\n" * 5
+
+    outcomes, _ = submit_counted(leader, text)
+    finish(leader, outcomes)
+
+    assert isinstance(outcomes[0], QueryResponse)
+    assert SUMMARY_CHARS_MAX == len(outcomes[0].summary)
