@@ -57,7 +57,6 @@ _EXPANSION: Mapping[int, int] = {
     SystemCollection.COLLECTION: 8,
     SystemCollection.ROLE: 16,
 }
-_BODY_KEY_CHARS_MAX = 128
 _HIDDEN = frozenset((BACKING, FLOOR, STEPS, STAGED))
 _Key = tuple[int, int]  # (database, schema version)
 UNCOMMITTED_US = 2**63 - 1  # The timestamp of a migration that is staged or not yet committed.
@@ -292,7 +291,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
 
 def shapes(data: Fields) -> list[Shape]:
     """Return the indexes that a collection document declares, then its unique constraints."""
-    computed = {item.name: _body_key(item.body) for item in _computed_fields(data)}
+    computed = {item.name: item.body for item in _computed_fields(data)}
     found = []
     for name, item in _entries(data.get("indexes")):
         terms = tuple(_term(term) for term in _items(item.get("terms")))
@@ -321,11 +320,6 @@ def shapes(data: Fields) -> list[Shape]:
     return found
 
 
-def _body_key(body: str) -> str:
-    """Return the identity of a body. It is short, because every path of every shape repeats it."""
-    return body if len(body) <= _BODY_KEY_CHARS_MAX else keys.digest(body.encode()).hex()
-
-
 def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, Any]:
     """Return the `$backing` item for a new index."""
     return {
@@ -346,7 +340,7 @@ def _term(item: Any) -> Path:
 def shape_key(
     terms: tuple[Path, ...], values: tuple[IndexValue, ...], computed: Mapping[str, str]
 ) -> bytes:
-    """Return the identity of an index shape. `computed` maps fields to their `_body_key`."""
+    """Return the identity of an index shape. `computed` maps computed fields to their bodies."""
     paths = (*terms, *(value.path for value in values))
     bodies: list[Value] = [computed.get(str(path.parts[0])) for path in paths if path.parts]
     shape: list[Value] = [

@@ -11,8 +11,10 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import (
@@ -100,13 +102,13 @@ class Pool:
         self.exits += 1
 
     def submit(
-        self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S
+        self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S, **fields: Any
     ) -> "asyncio.Future[QueryResponse | FaunaError]":
         future: asyncio.Future[QueryResponse | FaunaError] = (
             asyncio.get_running_loop().create_future()
         )
         deadline_s = self.clock.monotonic_s() + seconds
-        self.pool.read(query(text), ts, deadline_s, future.set_result)
+        self.pool.read(replace(query(text), **fields), ts, deadline_s, future.set_result)
         return future
 
     async def read(self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S) -> object:
@@ -275,7 +277,8 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
         engine = LmdbEngine(root, STATE)
         async with running(pool):
             await pool.read(LONG)  # a worker has the state open
-            late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=3.0)
+            # With this timeout, the job counts as too slow however long it has waited to start.
+            late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=3.0, timeout_ms=1)
             other = await pool.read(LONG)
             assert isinstance(await late, JobTooSlow)
             assert 199_990_000 == other

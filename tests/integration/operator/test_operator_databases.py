@@ -344,7 +344,7 @@ def test_key_is_rotated_among_large_and_malformed_keys_that_claim_to_be_the_oper
 ) -> None:
     monkeypatch.setattr(observe, "OTHER_KEYS_MAX", 2)
     old = shop.secret()
-    for name in (*[f'"{"a" * 800_000}"'] * 3, "[1]", "null", *['"app"'] * 3):
+    for name in (*[f'"{"a" * 250_000}"'] * 9, "[1]", "null", *['"app"'] * 3):
         data = f'{{ managedBy: "fauna-operator", name: {name} }}'
         assert 200 == shop.query(f'Key.create({{ role: "server", data: {data} }}).id').status
     shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}

@@ -38,6 +38,7 @@ from faunadb.model.field_paths import parse_path
 Fields = dict[str, Any]
 # Every member parses a definition on its event loop, without interruption.
 DEFINITION_PARTS_MAX = 10_000
+_BODY_CHARS_PER_PART = 100
 _MEMBER_NAME = re.compile(r"\.\s*(\w+)")
 _REGEX_METHODS = frozenset(
     ("includesRegex", "indexOfRegex", "matches", "matchIndexes", "replaceRegex", "replaceAllRegex",
@@ -70,14 +71,23 @@ def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[Co
 
 
 def _check_size(data: Fields) -> list[ConstraintFailure]:
-    """Limit the values outside `data`. Each step of an indexed path counts as another one."""
+    """Limit the values outside `data`.
+
+    Each step of an indexed path counts as another one. So does the body of a computed field, by its
+    length, because the identity of an index repeats it for each path.
+    """
     count = sum(_count_values(value) for key, value in data.items() if key != "data")
-    count += sum(1 + text.count(".", 1) + text.count("[") for text, _ in _indexed_paths(data))
+    paths = _indexed_paths(data)
+    count += sum(1 + text.count(".", 1) + text.count("[") for text, _ in paths)
+    if count <= DEFINITION_PARTS_MAX and (computed := data.get("computed_fields")):
+        fields = (computed.get(_parse_path(*path)[0]) for path in paths)
+        count += sum(len(field["body"]) // _BODY_CHARS_PER_PART for field in fields if field)
     if count <= DEFINITION_PARTS_MAX:
         return []
     text = (
         f"The definition has {count} parts, and the limit is {DEFINITION_PARTS_MAX}. Remove "
-        "fields, indexes, constraints or migrations that have been applied."
+        "fields, indexes, constraints or migrations that have been applied, or shorten the "
+        "indexed computed fields."
     )
     return [((), text)]
 

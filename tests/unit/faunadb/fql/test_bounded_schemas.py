@@ -142,8 +142,8 @@ def test_migrations_of_a_collection_have_a_limited_number_of_values() -> None:
     assert store_with({}, {}).error(UPDATE, definition=definition) == "value_too_large"
 
 
-def test_loading_a_schema_does_not_copy_a_body_for_each_index() -> None:
-    indexes = {f"i{number}": {"terms": [{"field": "n"}] * 10} for number in range(20)}
+def test_loading_a_schema_with_the_most_repeated_bodies_is_bounded() -> None:
+    indexes = {f"i{number}": {"terms": [{"field": "n"}] * 4} for number in range(4)}
     body = f"d => '{'a' * 60_000}'"
     store = store_with({"computed_fields": {"n": {"body": body}}, "indexes": indexes})
     with store.world.kv.read() as reader:
@@ -160,8 +160,9 @@ def test_loading_a_schema_does_not_copy_a_body_for_each_index() -> None:
         {"constraints": [{"unique": ["a"] * 5001}]},
         index("terms", *[".a" * 1000] * 10),
         {"computed_fields": {f"f{number}": {"body": "d => 1"} for number in range(5001)}},
+        {"computed_fields": {"n": {"body": f"d => '{'a' * 60_000}'"}}, **index("terms", *"n" * 17)},
     ],
-    ids=["terms", "paths", "computed fields"],
+    ids=["terms", "paths", "computed fields", "repeated body"],
 )
 def test_definition_of_a_collection_has_a_limited_number_of_parts(definition: Any) -> None:
     error = EngineStore().query(CREATE, definition=definition)["data"]
