@@ -379,7 +379,7 @@ def test_number_of_workers_follows_the_cgroup_cpu_limit(cpus_count: int) -> None
             results = list(clients.map(lambda _: members[1].query(LONG).data, range(12)))
 
         assert [199_990_000] * 12 == results
-        expected = min(cpus_count, len(os.sched_getaffinity(0)))
+        expected = max(2, min(cpus_count, len(os.sched_getaffinity(0))))  # one CPU also gets two
         assert expected == len(worker_pids(members[1].data_dir))
 
 
