@@ -405,6 +405,8 @@ class Http1:
         except InvalidUpgradeSettings:
             return False
         self._transport.write(_SWITCHING)
+        self._intake.count_unsent(-self._unsent_bytes)  # `http2` counts the same buffer
+        self._unsent_bytes = 0
         self._switch(http2)
         http2.start_upgraded_stream(request, streaming)
         return True
@@ -431,8 +433,11 @@ class Http1:
 
     def write(self, data: bytes) -> None:
         """Write one chunk, unless the connection is closing."""
+        if len(data) > PIECE_BYTES:
+            self._intake.buffers_grew()
         if not self._transport.is_closing():
             self._transport.write(b"%x\r\n%s\r\n" % (len(data), data))
+            self._count_unsent()
 
     def end(self) -> None:
         """End the response, and close the connection once the output is flushed."""

@@ -45,6 +45,7 @@ _PIECE_FRAMES = 8  # on an authenticated connection; an anonymous one gets one f
 _CONTINUATIONS_MAX = 64
 _STREAM_BYTES = 2048  # the memory of an open stream, apart from its request
 _WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
+_BODY_PART_BYTES = 1024 * 1024  # the library frees a response body in parts of this size
 _STREAM_ID_MAX = 2**31 - 1
 _HOLD_S = 0.25  # time for which output is held back before GOAWAY; see `_ask_to_reconnect`
 _HOLDS_MAX = 8  # for a client that has not acknowledged the raised limit of concurrent requests
@@ -110,6 +111,13 @@ def _goaway(last_stream_id: int, code: ErrorCode) -> bytes:
     return b"\0\0\x08\x07\0\0\0\0\0" + struct.pack(">II", last_stream_id, code)
 
 
+def _queue_body(session: ngh2.Connection, stream_id: int, data: bytes, *, is_last: bool) -> None:
+    """Queue `data` in parts, so that sent bytes are not held both here and in the transport."""
+    for start in range(0, len(data), _BODY_PART_BYTES):
+        end = start + _BODY_PART_BYTES
+        session.send_data(stream_id, data[start:end], end_stream=is_last and end >= len(data))
+
+
 class Http2:
     """The protocol state of one HTTP/2 connection. `intake` feeds it data.
 
@@ -132,8 +140,8 @@ class Http2:
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
         self._blocked: set[int] = set()  # those that wait for the client's window
         self._output: list[bytes] = []  # frames for the next write
-        # Bodies that wait for the client's window, by stream ID. Each counts in full until its last
-        # byte is sent, because the library frees it only then.
+        # Bodies that wait for the client's window, by stream ID. Each part counts in full until
+        # its last byte is sent, because the library frees it only then.
         self._body_bytes: dict[int, int] = {}
         self._unsent_bytes = 0  # their sum, as of the last `_serialize`
         self._backlog_bytes = 0  # of frames that wait for the socket, as of the last `_write`
@@ -378,7 +386,7 @@ class Http2:
         try:
             self._session.send_response(stream_id, fields, end_stream=not body)
             if body:
-                self._session.send_data(stream_id, body, end_stream=True)
+                _queue_body(self._session, stream_id, body, is_last=True)
                 self._body_bytes[stream_id] = len(body)
         except ngh2.NGH2Error:
             return  # the event that reports the end of the stream follows
@@ -412,7 +420,7 @@ class Http2:
         if self._closed or stream_id not in self._producers:
             return
         with suppress(ngh2.NGH2Error):
-            self._session.send_data(stream_id, data)
+            _queue_body(self._session, stream_id, data, is_last=False)
             self._body_bytes[stream_id] = self._body_bytes.get(stream_id, 0) + len(data)
         self._serialize()
         if self._session.queued_body_size(stream_id):
@@ -471,7 +479,9 @@ class Http2:
         if queued_bytes() < waiting_bytes or not self._unsent_bytes:
             self._progress_s = self._state.now_s()
         self._body_bytes = {
-            key: size for key, size in self._body_bytes.items() if queued_bytes(key)
+            key: min(size, queued_bytes(key) + _BODY_PART_BYTES)
+            for key, size in self._body_bytes.items()
+            if queued_bytes(key)
         }
         unsent_bytes = sum(self._body_bytes.values())
         has_grown = unsent_bytes > self._unsent_bytes

@@ -211,8 +211,13 @@ class _Connection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._closing_since_s = None
-        if self._paced.resume() and self._protocol is not None:
+        has_room = self._paced.resume()
+        if self._protocol is None:
+            return
+        if has_room:
             self._protocol.resume()
+        else:
+            self._protocol.pause()  # restarts the write timeout, because the client is reading
 
     def expire(self, now_s: float) -> None:
         # Closing waits for the unsent output, even if that is too little to pause the connection.
