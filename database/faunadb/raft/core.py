@@ -232,11 +232,6 @@ class Core:
         return self._s.applied
 
     @property
-    def own_term_committed(self) -> bool:
-        """True on a leader that has committed an entry of its term (safety rules 4 and 7)."""
-        return self._s.role is Role.LEADER and self._s.own_term_committed
-
-    @property
     def is_working_leader(self) -> bool:
         """True on a leader that has applied an entry of its term and can commit, however slowly."""
         return self._s.role is Role.LEADER and leader.is_working(self._s)

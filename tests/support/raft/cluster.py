@@ -529,5 +529,10 @@ def cluster_with_leader(
     return cluster
 
 
+def own_term_committed(core: Core) -> bool:
+    """Return whether a leader has committed an entry of its term (safety rules 4 and 7)."""
+    return core.role is Role.LEADER and core._s.own_term_committed
+
+
 def core(cluster: Cluster, member: int) -> Core:
     return cluster.members[member].core

@@ -8,6 +8,7 @@ from faunadb.node.member import TICK_S
 from faunadb.node.requests import Outcome, Query
 from faunadb.server.process.system import SystemClock
 from support.node.cluster import Cluster, reraise
+from support.raft.cluster import own_term_committed
 
 
 def test_stopped_driver_rejects_pending_and_new_queries() -> None:
@@ -36,7 +37,7 @@ def test_started_driver_elects_a_sole_voter_and_then_sleeps_between_heartbeats()
         host, clock = Cluster(1).hosts[0], SystemClock()
         node = MemberDriver(host.member, clock, fatal=reraise)
         node.start()
-        while not host.member.core.own_term_committed or host.member.ticks_until_due == 1:
+        while not own_term_committed(host.member.core) or host.member.ticks_until_due == 1:
             await node.next_poll()
             node.act(host.sync)
         before, began_s = sum(node.delays.counts), clock.monotonic_s()

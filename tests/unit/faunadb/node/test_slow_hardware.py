@@ -10,6 +10,7 @@ from faunadb.raft.state import CoreConfig
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses
+from support.raft.cluster import own_term_committed
 
 MINIMUM = CoreConfig().election_ticks
 DRIVER_TIMEOUT_MS = 5000
@@ -85,7 +86,7 @@ def test_leader_is_elected_and_stays_despite_long_delays(delay_ticks: int) -> No
     """With the longer delays, a round trip exceeds the minimum election timeout."""
     cluster = Cluster(3, delay_ticks=delay_ticks)
     ticks_until(
-        cluster, lambda: any(h.member.core.own_term_committed for h in cluster.hosts), 30 * SECONDS
+        cluster, lambda: any(own_term_committed(h.member.core) for h in cluster.hosts), 30 * SECONDS
     )
     (leader,), before = cluster.leaders(), term(cluster)
     cluster.tick(5 * SECONDS)
@@ -106,7 +107,7 @@ def test_members_that_start_on_slow_disks_elect_a_leader(sync_ticks: tuple[int, 
 
     ticks_until(
         cluster,
-        lambda: any(host.member.core.own_term_committed for host in cluster.hosts),
+        lambda: any(own_term_committed(host.member.core) for host in cluster.hosts),
         8 * max(sync_ticks),
     )
 

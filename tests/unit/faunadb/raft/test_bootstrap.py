@@ -34,7 +34,15 @@ from faunadb.raft.events import (
 from faunadb.raft.messages import (
     InstallSnapshot,
 )
-from support.raft.cluster import CONFIG, Cluster, cluster_with_leader, core, nonce_of, peer
+from support.raft.cluster import (
+    CONFIG,
+    Cluster,
+    cluster_with_leader,
+    core,
+    nonce_of,
+    own_term_committed,
+    peer,
+)
 
 ONE = MemberId(1)
 
@@ -287,7 +295,7 @@ def test_bootstrap_creates_one_committed_configuration() -> None:
     cluster.tick(1)
     cluster.run_until_idle()
     assert core(cluster, 1).role is Role.LEADER
-    assert core(cluster, 1).own_term_committed
+    assert own_term_committed(core(cluster, 1))
 
 
 def test_only_leader_reports_peer_progress() -> None:

@@ -21,7 +21,14 @@ from faunadb.raft.messages import (
     ReadResponse,
     VoteResponse,
 )
-from support.raft.cluster import CONFIG, Cluster, cluster_with_leader, core, nonce_of
+from support.raft.cluster import (
+    CONFIG,
+    Cluster,
+    cluster_with_leader,
+    core,
+    nonce_of,
+    own_term_committed,
+)
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 
@@ -132,5 +139,5 @@ def test_leader_expires_reads_it_cannot_serve() -> None:
                 cluster.step(1, Received(response, nonce_of(flight.to)))
 
     assert core(cluster, 1).role is Role.LEADER
-    assert not core(cluster, 1).own_term_committed
+    assert not own_term_committed(core(cluster, 1))
     assert [ReadReady(1, None)] == cluster.members[1].reads
