@@ -134,11 +134,11 @@ class SizedCache(Generic[K, V]):
             self.size_bytes -= entries.popitem(last=False)[1][1]
 
 
-class Memo(dict[K, V]):
+class LookupTable(dict[K, V]):
     """The results of `function`, for paths on which a lookup in a `SizedCache` is too slow.
 
-    `memo[key]` calls the function if necessary. Exceptions are not cached. The memo is emptied when
-    it exceeds `bytes_max`, so a miss must be cheap. `size_of` estimates a key and its result.
+    `table[key]` calls the function if necessary. Exceptions are not cached. The table is emptied
+    when it exceeds `bytes_max`, so a miss must be cheap. `size_of` estimates a key and its result.
     """
 
     def __init__(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import faunadb
-from faunadb.cache import ENTRY_BYTES, MEMO, CacheTotal, Memo, SizedCache, code_bytes
+from faunadb.cache import ENTRY_BYTES, MEMO, CacheTotal, LookupTable, SizedCache, code_bytes
 from faunadb.fql.compile import compile_query
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
@@ -69,7 +69,7 @@ def test_busy_entry_survives_a_flood_of_others() -> None:
 
 
 def test_memo_is_bounded_in_bytes() -> None:
-    memo = Memo[str, str](str.upper, len, 3 * (ENTRY_BYTES + 1000))
+    memo = LookupTable[str, str](str.upper, len, 3 * (ENTRY_BYTES + 1000))
 
     assert ["A", "B", "C", "D"] == [memo[letter * 1000][0] for letter in "abcd"]
     assert ["d" * 1000] == list(memo)

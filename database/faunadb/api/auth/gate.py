@@ -25,7 +25,7 @@ from faunadb.api.auth.header import (
 )
 from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
 from faunadb.api.ports import Database
-from faunadb.cache import Memo
+from faunadb.cache import LookupTable
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
@@ -190,4 +190,4 @@ def _hash(authorization: str) -> bytes:
     return hashlib.blake2b(authorization.encode(), digest_size=16).digest()
 
 
-_digest = Memo(_hash, header_bytes, HEADERS_CACHED_BYTES_MAX).__getitem__
+_digest = LookupTable(_hash, header_bytes, HEADERS_CACHED_BYTES_MAX).__getitem__

@@ -23,7 +23,7 @@ from http import HTTPStatus
 import msgspec
 
 from faunadb.api.ports import Database, Secret
-from faunadb.cache import Memo
+from faunadb.cache import LookupTable
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
@@ -57,8 +57,8 @@ class Authenticator:
     def __init__(self, *root_secrets: str) -> None:
         self.on_change: list[Callable[[], None]] = []  # called after the root secrets have changed
         # Claims are only parsed here, and verified on every query. Root secrets are verified here.
-        self._jwts = Memo(self._jwt, header_bytes, HEADERS_CACHED_BYTES_MAX)
-        self._callers = Memo(self._caller, header_bytes, HEADERS_CACHED_BYTES_MAX)
+        self._jwts = LookupTable(self._jwt, header_bytes, HEADERS_CACHED_BYTES_MAX)
+        self._callers = LookupTable(self._caller, header_bytes, HEADERS_CACHED_BYTES_MAX)
         self.jwt, self.caller = self._jwts.__getitem__, self._callers.__getitem__
         self.set_root_secrets(root_secrets)
 

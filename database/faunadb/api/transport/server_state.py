@@ -14,7 +14,7 @@ from faunadb.api.responses import Respond, Response, StreamingResponse, error_re
 from faunadb.api.routes import Routes
 from faunadb.api.transport.intake import InputBudgets
 from faunadb.api.transport.known_heads import KnownHeads
-from faunadb.cache import Memo
+from faunadb.cache import LookupTable
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 from faunadb.node.requests import caller_bytes
@@ -43,7 +43,7 @@ class ServerState:
         self.requests_in_flight = 0
         self.bodies_bytes = 0  # reserved by `Upload`
         # Every sweep clears it.
-        self.tenants = Memo(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
+        self.tenants = LookupTable(routes.tenant, caller_bytes, TENANTS_CACHED_BYTES_MAX)
         self.requests_total = 0
         self.internal_errors_total = 0  # responses with status 500
         self.durations = Histogram()

@@ -8,6 +8,7 @@ An FQL error is an ordinary response. It depends on the data that the query saw,
 under the same conditions as a result (safety rule 4 in `docs/internals/safety.md`).
 """
 
+import sys
 from collections.abc import Callable
 from functools import lru_cache, partial
 
@@ -44,7 +45,6 @@ from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_resp
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import (
-    PROGRAMS_CACHED_MAX,
     PreparedQuery,
     ProgramCache,
     TypeCheckResult,
@@ -93,7 +93,7 @@ class QueryEngine:
         random_bytes: Callable[[int], bytes],
         on_internal_error: Callable[[Exception], object],
         *,
-        programs_max: int = PROGRAMS_CACHED_MAX,
+        programs_max: int = sys.maxsize,
         cache_bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         # Those of the current request. Only workers check passwords, one request at a time.

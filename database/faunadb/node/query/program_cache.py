@@ -9,6 +9,7 @@ Note: every key includes the database and its schema version. Both the verdict a
 is read-only depend on the schema, for example on the bodies of the functions that it calls.
 """
 
+import sys
 from collections.abc import Callable, Hashable
 from typing import Any
 
@@ -31,7 +32,6 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.responses import error_response
 from faunadb.node.requests import Query
 
-PROGRAMS_CACHED_MAX = 1_000_000  # so that only the limit in bytes applies
 PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point
 PREPARED_BYTES_MAX = 16 * 1024 * 1024
 _PREPARED_BYTES_PER_BODY_BYTE = 400  # the decoded values, and a program that may have been evicted
@@ -67,7 +67,7 @@ class ProgramCache:
     def __init__(
         self,
         on_internal_error: Callable[[Exception], object],
-        programs_max: int = PROGRAMS_CACHED_MAX,
+        programs_max: int = sys.maxsize,
         bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         self._on_internal_error = on_internal_error
