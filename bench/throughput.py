@@ -113,7 +113,7 @@ def dev_ready_s(folder: Path) -> float:
     ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        assert "ready" in process.stdout.readline()
+        assert any("ready" in line for line in process.stdout)
         elapsed_s = time.monotonic() - start_s
         process.terminate()
     return elapsed_s

@@ -203,6 +203,7 @@ class Member:
             or self._effects.is_syncing
             or self._stall_ticks
             or self._is_starting_to_lead
+            or self.router.has_unsent
             or self.coordinator.is_disk_check_urgent
         )
         return 1 if is_busy else min(self.core.ticks_until_due, SLEEP_TICKS_MAX)

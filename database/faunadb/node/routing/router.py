@@ -197,6 +197,11 @@ class Router:
         """Whether queries are waiting for `flush_batch`."""
         return bool(self._arrived or self._writes or self._reads or self._bounded_reads)
 
+    @property
+    def has_unsent(self) -> bool:
+        """Whether queries are waiting for `tick` to send them again."""
+        return bool(self._unsent)
+
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a query, and call `reply` exactly once with its outcome.
 

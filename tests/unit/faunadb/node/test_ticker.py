@@ -9,7 +9,7 @@ from faunadb.node.member import SLEEP_TICKS_MAX, TICK_S
 from faunadb.node.ticker import OVERDUE_TICKS_MAX, Ticker
 from faunadb.raft.events import Role
 from faunadb.raft.state import CoreConfig
-from support.node.cluster import Cluster, Host
+from support.node.cluster import Cluster, Host, query
 
 HEARTBEAT_TICKS, ELECTION_TICKS = CoreConfig().heartbeat_ticks, CoreConfig().election_ticks
 
@@ -76,6 +76,20 @@ def test_write_is_stored_without_waiting_for_a_heartbeat(three: Cluster) -> None
     sleeping.run(HEARTBEAT_TICKS // 2)
 
     assert leader.member.core.commit == leader.member.state.stored
+
+
+def test_member_does_not_sleep_while_a_query_waits_to_be_sent(three: Cluster) -> None:
+    """Its retry would otherwise be late, which prolongs the pause of a leadership transfer."""
+    SleepingCluster(three).run(100)
+    leader = three.leaders()[0]
+    follower = next(host for host in three.hosts if host is not leader).member
+    follower.submit(query("Collection.create({ name: 'Item' })"), lambda _: None)
+    follower.flush_batch()
+    assert follower.ticks_until_due > 1
+
+    follower.router.disconnected(leader.member.own_id)
+
+    assert 1 == follower.ticks_until_due
 
 
 def test_pause_of_a_follower_does_not_count_as_silence_of_the_leader(three: Cluster) -> None:
