@@ -5,9 +5,28 @@ examples in every run, so that a failure in CI can be reproduced. `--hypothesis-
 generates new examples, as the tests of `make test-extended` do.
 """
 
+import sys
+import tracemalloc
+from typing import Any
+
 from hypothesis import settings
 
 settings.register_profile("random", deadline=None, derandomize=False)
 settings.register_profile("reproducible", deadline=None, derandomize=True)
 if settings.get_current_profile_name() == "default":
     settings.load_profile("reproducible")
+
+
+def _keep_coverage_out_of_memory_measurements(tool: Any) -> None:
+    """Postpone SlipCover's removal of its probes, which allocates several MiB, during tracing."""
+    remove_probes = tool.deinstrument_seen
+
+    def remove_unless_tracing(self: Any) -> None:
+        if not tracemalloc.is_tracing():
+            remove_probes(self)
+
+    tool.deinstrument_seen = remove_unless_tracing
+
+
+if hasattr(_tool := getattr(sys.modules.get("slipcover"), "Slipcover", None), "deinstrument_seen"):
+    _keep_coverage_out_of_memory_measurements(_tool)
