@@ -66,6 +66,9 @@ def test_work_of_a_query_does_not_depend_on_the_number_of_active_databases(
     def send(secret: str) -> None:
         leader.data("C1.byId(1)?.n" if collections else "1", caller=gate.recognize(secret))
 
+    # The queries that created the schemas fill the cache, and take some rounds to be evicted.
+    for secret in secrets * 5 if collections else ():
+        send(secret)
     few = calls_per_query(send, secrets[:FEW])
 
     assert calls_per_query(send, secrets) <= 1.01 * few
