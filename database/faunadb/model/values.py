@@ -16,6 +16,7 @@ Note: in Python, `True == 1` and `1 == 1.0`. Compare values with FQL's compariso
 """
 
 import re
+from collections.abc import Sequence
 from typing import Any, Self
 
 INT_MIN, INT_MAX = -(2**31), 2**31 - 1
@@ -187,4 +188,15 @@ def flattened(items: list[Value]) -> list[Value]:
             pending += reversed(item)
         else:
             found.append(item)
+    return found
+
+
+def nested_values(values: Sequence[Value]) -> list[Value]:
+    """Return `values`, followed by the elements and field values inside them at any depth."""
+    found = list(values)
+    for value in found:
+        if type(value) is list:
+            found += value
+        elif type(value) is dict:
+            found += value.values()
     return found

@@ -7,7 +7,7 @@ is a meter that raises an exception to move the query to a worker.
 
 from collections.abc import Sequence
 
-from faunadb.model.values import Value
+from faunadb.model.values import Value, nested_values
 from faunadb.store.keyspace.collation import COLLATED_CHARS_MAX
 from faunadb.store.keyspace.ports import Reader
 
@@ -68,14 +68,3 @@ def sorting_bytes(values: Sequence[Value]) -> int:
         if type(part) is str and not part.isascii():
             count += min(len(part), COLLATED_CHARS_MAX)
     return _SORTED_PART_BYTES * count
-
-
-def nested_values(values: Sequence[Value]) -> list[Value]:
-    """Return `values`, followed by the elements and field values inside them at any depth."""
-    found = list(values)
-    for value in found:
-        if type(value) is list:
-            found += value
-        elif type(value) is dict:
-            found += value.values()
-    return found

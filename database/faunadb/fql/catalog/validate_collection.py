@@ -34,6 +34,7 @@ from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse_type
 from faunadb.model.field_paths import parse_path
+from faunadb.model.values import nested_values
 
 Fields = dict[str, Any]
 # Every member parses a definition on its event loop, without interruption.
@@ -76,7 +77,7 @@ def _check_size(data: Fields) -> list[ConstraintFailure]:
     Each step of an indexed path counts as another one. So does the body of a computed field, by its
     length, because the identity of an index repeats it for each path.
     """
-    count = sum(_count_values(value) for key, value in data.items() if key != "data")
+    count = len(nested_values([value for key, value in data.items() if key != "data"]))
     paths = _indexed_paths(data)
     count += sum(1 + text.count(".", 1) + text.count("[") for text, _ in paths)
     if count <= DEFINITION_PARTS_MAX and (computed := data.get("computed_fields")):
@@ -90,11 +91,6 @@ def _check_size(data: Fields) -> list[ConstraintFailure]:
         "indexed computed fields."
     )
     return [((), text)]
-
-
-def _count_values(value: Any) -> int:
-    parts = value.values() if type(value) is dict else value if type(value) is list else ()
-    return 1 + sum(map(_count_values, parts))
 
 
 def with_stored_paths(data: Fields) -> Fields:

@@ -23,7 +23,7 @@ from faunadb.model.schema import (
     IndexStatus,
     SystemCollection,
 )
-from faunadb.model.values import Fields
+from faunadb.model.values import Fields, nested_values
 from faunadb.store.catalog.databases import allocate_database_number
 from faunadb.store.catalog.index_builds import save_build_position
 from faunadb.store.documents import decode_document
@@ -37,7 +37,7 @@ from faunadb.store.indexes.reuse import (
     with_steps,
 )
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.meter import meter_of, nested_values
+from faunadb.store.meter import meter_of
 from faunadb.store.schema import (
     BACKING,
     FLOOR,

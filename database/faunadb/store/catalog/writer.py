@@ -25,7 +25,7 @@ from faunadb.model.schema import (
     Schema,
     SystemCollection,
 )
-from faunadb.model.values import Fields, Time, Value
+from faunadb.model.values import Fields, Time, Value, nested_values
 from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
 from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
@@ -34,7 +34,6 @@ from faunadb.store.catalog.index_builds import BuildStep, end_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
 from faunadb.store.indexes.entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.meter import nested_values
 from faunadb.store.schema import (
     SCHEMA_BYTES_MAX,
     bumps_schema,
