@@ -46,6 +46,12 @@ spec:
         - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
+        - name: Recoverable
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Recoverable")].status
+        - name: Recovery Point
+          type: date
+          jsonPath: .status.backup.lastRecoverableTime
         - name: Last Backup
           type: date
           jsonPath: .status.backup.lastSuccessfulTime
@@ -72,6 +78,10 @@ spec:
           type: string
           priority: 1
           jsonPath: .status.operation.step
+        - name: Recoverable From
+          type: string
+          priority: 1
+          jsonPath: .status.backup.firstRecoverableTime
         - name: Cluster ID
           type: string
           priority: 1
@@ -1912,9 +1922,51 @@ spec:
                           PVC is kept until you delete it.
                         type: string
                 backup:
-                  description: A summary of this cluster's FaunaBackups.
+                  description: >-
+                    The times to which this cluster can be restored from spec.backup.storage, and a
+                    summary of its FaunaBackups.
                   type: object
                   properties:
+                    firstRecoverableTime:
+                      description: The earliest time to which the cluster can be restored.
+                      type: string
+                      format: date-time
+                    lastRecoverableTime:
+                      description: >-
+                        The latest time to which the cluster can be restored. While the log is being
+                        archived, this field is updated about once a minute.
+                      type: string
+                      format: date-time
+                    recoverableRanges:
+                      description: >-
+                        The recoverable times in ascending order. A time between two ranges cannot
+                        be restored. Only the oldest range and the 19 newest ones are listed.
+                      type: array
+                      items:
+                        type: object
+                        required: [from, to]
+                        properties:
+                          from:
+                            description: The first time of the range.
+                            type: string
+                            format: date-time
+                          to:
+                            description: >-
+                              The last time of the range. It equals the first time for a backup that
+                              no archived log follows.
+                            type: string
+                            format: date-time
+                    checkedTime:
+                      description: >-
+                        The time when the recoverable times were computed from the objects in the
+                        store.
+                      type: string
+                      format: date-time
+                    checkedStore:
+                      description: >-
+                        A hash of the cluster ID and the storage settings that the recoverable times
+                        apply to. The times are removed when either changes.
+                      type: string
                     lastSuccessfulName:
                       description: The name of the most recent completed backup.
                       type: string

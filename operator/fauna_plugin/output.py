@@ -16,6 +16,7 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "VolumesReady": "True",
     "BackupHealthy": "True",
     "ArchiveHealthy": "True",
+    "Recoverable": "True",
     "Paused": "False",
     "Hibernated": "False",
     "DrainBlocked": "False",

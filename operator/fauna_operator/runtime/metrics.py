@@ -123,6 +123,7 @@ class Metrics:
         yield from self._reconciles()
         yield from self._clusters()
         yield from self._certificates()
+        yield from self._recoverable_times()
         yield from self._backups()
         yield from self._auto_restores()
         yield self._schedules()
@@ -218,6 +219,20 @@ class Metrics:
             if rotation:
                 waiting.add_metric((*key, rotation["phase"]), len(rotation.get("waitingFor", ())))
         yield from (expiry, switch, waiting)
+
+    def _recoverable_times(self) -> Iterator[Metric]:
+        """Yield each cluster's recoverable range. A cluster without one has no series."""
+        for end, word in (("first", "Earliest"), ("last", "Latest")):
+            family = _family(
+                f"cluster_{end}_recoverable_timestamp_seconds",
+                f"{word} Unix time to which the cluster can be restored from its store.",
+                RESOURCE_LABELS,
+            )
+            for key, item in self._resources.get("FaunaCluster", {}).items():
+                backup = (item.get("status") or {}).get("backup", {})
+                if time := backup.get(f"{end}RecoverableTime"):
+                    family.add_metric(key, epoch(time))
+            yield family
 
     def _backups(self) -> Iterator[Metric]:
         """Yield each cluster's latest backup timestamps. A cluster without any has no series."""

@@ -91,8 +91,23 @@ def test_last_verified_timestamp_ignores_unfinished_and_unverified_backups() -> 
     assert {labels(): 1767312000.0} == found["fauna_backup_last_completed_timestamp_seconds"]
 
 
+def test_recoverable_times_are_exported_only_while_the_status_has_them() -> None:
+    metrics = Metrics()
+    times = {
+        "firstRecoverableTime": "2026-01-01T00:00:00.500000Z",
+        "lastRecoverableTime": "2026-01-02T00:00:00.000000Z",
+    }
+    metrics.record_resource(resource("FaunaCluster", status={"backup": times}))
+    metrics.record_resource(resource("FaunaCluster", "never-backed-up"))
+
+    found = series(metrics)
+
+    assert {labels(): 1767225600.5} == found["fauna_cluster_first_recoverable_timestamp_seconds"]
+    assert {labels(): 1767312000.0} == found["fauna_cluster_last_recoverable_timestamp_seconds"]
+
+
 def resource(
-    kind: str, name: str = NAME, status: dict[str, str] | None = None
+    kind: str, name: str = NAME, status: dict[str, object] | None = None
 ) -> dict[str, object]:
     spec = {"replicas": 3, "clusterRef": {"name": NAME}}
     metadata = {"namespace": NAMESPACE, "name": name}

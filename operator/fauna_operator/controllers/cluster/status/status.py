@@ -31,7 +31,7 @@ from fauna_operator.render import template_hash
 Status = dict[str, Any]
 
 # Conditions that the archive controller writes. They are copied unchanged.
-FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy"})
+FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy", "Recoverable"})
 BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled"}
 UNOBSERVED = "Unobserved"
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
