@@ -163,7 +163,7 @@ def cordoned(topology: Topology, *nodes: str) -> Iterator[None]:
 
 def drain(topology: Topology, node: str, *, seconds: int) -> None:
     selector = f"--pod-selector=fauna.dev/cluster={topology.database.name}"
-    flags = ("--ignore-daemonsets", "--delete-emptydir-data", selector, f"--timeout={seconds}s")
+    flags = ("--ignore-daemonsets", selector, f"--timeout={seconds}s")
     topology.database.cluster.kubectl("drain", node, *flags, seconds_max=seconds + 60)
 
 

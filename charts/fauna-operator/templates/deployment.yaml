@@ -59,6 +59,7 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: TMPDIR, value: /dev/shm}   # an emptyDir would block `kubectl drain`
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: [{name: health, containerPort: 8080}]
           startupProbe:   # on a busy node, startup can take longer than the liveness probe allows
@@ -78,14 +79,10 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+          volumeMounts: {{ toYaml .Values.extraVolumeMounts | nindent 12 }}
           resources: {{ toYaml .Values.resources | nindent 12 }}
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
-      volumes:
-        - {name: tmp, emptyDir: {sizeLimit: 16Mi}}
-        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+      volumes: {{ toYaml .Values.extraVolumes | nindent 8 }}
       nodeSelector: {{ toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{ toYaml .Values.tolerations | nindent 8 }}
       {{- with .Values.topologySpreadConstraints }}

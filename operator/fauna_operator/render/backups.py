@@ -263,11 +263,15 @@ def _store_pod(
 ) -> Manifest:
     """Return the `spec` of a pod that writes to `storage`."""
     access = store_access(storage.as_dict, writes=True)
+    volumes, mounts = [*volumes, *access.volumes], [*mounts, *access.mounts]
+    if kind != "archive":  # an `emptyDir` in a permanent pod would block `kubectl drain`
+        volumes.append({"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}})
+        mounts.append({"name": "tmp", "mountPath": "/tmp"})  # noqa: S108 - a path inside the pod
     return command_pod(
         settings,
         [*args, *access.arguments],
         resources=job_resources(kind),
-        volumes=[*volumes, *access.volumes, {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}}],
-        mounts=[*mounts, *access.mounts, {"name": "tmp", "mountPath": "/tmp"}],  # noqa: S108
+        volumes=volumes,
+        mounts=mounts,
         grace_s=GRACE_S,
     )

@@ -4,6 +4,7 @@ The hash covers the pod, including `spec.podTemplates`, without any member-speci
 golden test pins it, so that an operator upgrade cannot restart members by accident.
 
 By default, pods satisfy the "restricted" Pod Security Standard and have no service account token.
+They have no `emptyDir`, because `kubectl drain` refuses to evict a pod that has one.
 """
 
 from fauna_operator.model import ClusterIdentity, Desired, Spec, names
@@ -20,6 +21,8 @@ CLIENT_TLS_DIR = "/etc/faunadb/client-tls"
 ROOT_KEY_DIR = "/etc/faunadb/root"
 STOP_S = 10  # time to transfer leadership and sync, in addition to the time for clients
 PLACEHOLDER_MEMBER_ID = 0  # never allocated; stands for any member in the template hash
+# Without it, the cluster autoscaler never evicts a pod whose controller is a custom resource.
+SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 
 
 def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> Manifest:
@@ -34,7 +37,11 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
                 **names.labels(desired, component="member", member_id=member_id),
                 names.SERVING: "true",
             },
-            "annotations": {names.TEMPLATE_HASH: template_hash(desired), **_restart(desired)},
+            "annotations": {
+                names.TEMPLATE_HASH: template_hash(desired),
+                SAFE_TO_EVICT: "true",
+                **_restart(desired),
+            },
             "ownerReferences": [names.owner(desired, controller=True)],
         },
         "spec": _with_recovery_flags(
@@ -186,7 +193,6 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             {"name": "data", "mountPath": DATA_DIR},
             {"name": "tls", "mountPath": TLS_DIR, "readOnly": True},
             {"name": "root", "mountPath": ROOT_KEY_DIR, "readOnly": True},
-            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
             *(
                 {"name": volume["name"], "mountPath": CLIENT_TLS_DIR, "readOnly": True}
                 for volume in _server_secret_volumes(desired)
@@ -236,7 +242,6 @@ def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
                 "defaultMode": 0o440,
             },
         },
-        {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}},
         *_server_secret_volumes(desired),
     ]
 

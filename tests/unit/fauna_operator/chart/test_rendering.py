@@ -211,9 +211,9 @@ def test_variables_volumes_and_sidecars_are_added_to_the_pod() -> None:
 
     pod = of_kind(found, "Deployment")[0]["spec"]["template"]["spec"]
     own = pod["containers"][0]
-    lists = (own["env"], own["volumeMounts"], pod["volumes"], pod["containers"])
-    assert [(True, "extra")] * 4 == [(len(each) > 1, each[-1]["name"]) for each in lists]
-    assert [{"name": "extra"}] == pod["initContainers"]
+    lists = (own["env"], pod["containers"])
+    assert [(True, "extra")] * 2 == [(len(each) > 1, each[-1]["name"]) for each in lists]
+    assert [{"name": "extra"}] == pod["initContainers"] == pod["volumes"] == own["volumeMounts"]
 
 
 def test_existing_service_account_gets_the_roles_and_passes_the_policies() -> None:

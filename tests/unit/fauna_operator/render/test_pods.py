@@ -7,9 +7,10 @@ import pytest
 from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.render import member_pod, member_pvc, services, template_hash
 from fauna_operator.render.network import disruption_budget
+from support.k8s.rendered_pods import pods
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "5aa5e20d1b39"
+GOLDEN = "dee786e06b5b"
 
 
 def desired(**spec: Any) -> Desired:
@@ -52,7 +53,7 @@ def test_pod_meets_restricted_pod_security_standard() -> None:
     (container,) = spec["containers"]
 
     assert not {"hostNetwork", "hostPID", "hostIPC", "initContainers"} & set(spec)
-    assert {"persistentVolumeClaim", "secret", "emptyDir"} == {
+    assert {"persistentVolumeClaim", "secret"} == {
         kind for volume in spec["volumes"] for kind in volume if kind != "name"
     }
     assert spec["securityContext"]["runAsNonRoot"]
@@ -63,6 +64,16 @@ def test_pod_meets_restricted_pod_security_standard() -> None:
     assert container["securityContext"]["readOnlyRootFilesystem"]
     assert not spec["automountServiceAccountToken"]
     assert all("hostPort" not in port for port in container["ports"])
+
+
+def test_plain_drain_and_autoscaler_can_evict_the_permanent_pods() -> None:
+    found = pods()
+    metadata = found["member"]["metadata"]
+
+    for kind in ("member", "archive"):
+        assert [] == [each for each in found[kind]["spec"]["volumes"] if "emptyDir" in each]
+    assert metadata["ownerReferences"][0]["controller"]
+    assert "true" == metadata["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"]
 
 
 def test_secrets_are_not_passed_in_environment_variables() -> None:

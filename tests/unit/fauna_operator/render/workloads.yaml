@@ -1,11 +1,11 @@
-encrypted: {archive: 4f9bfefafe9c, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
+encrypted: {archive: 5573fa117691, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
   listing: 8efb164c953b, restore: 6c099883af5e, validate: 5af24ea3bf56}
 minimal:
   archive:
     apiVersion: apps/v1
     kind: Deployment
     metadata:
-      annotations: {fauna.dev/template-hash: bf83f40f43f4}
+      annotations: {fauna.dev/template-hash: e2d34238efe9}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
       name: orders-archive
       namespace: default
@@ -46,7 +46,6 @@ minimal:
             volumeMounts:
             - {mountPath: /etc/faunadb/tls, name: tls, readOnly: true}
             - {mountPath: /etc/faunadb/store, name: store, readOnly: true}
-            - {mountPath: /tmp, name: tmp}
           enableServiceLinks: false
           restartPolicy: Always
           securityContext:
@@ -62,8 +61,6 @@ minimal:
             secret: {defaultMode: 288, secretName: orders-backup-tls}
           - name: store
             secret: {defaultMode: 288, secretName: s3}
-          - emptyDir: {sizeLimit: 32Mi}
-            name: tmp
   backup:
     apiVersion: batch/v1
     kind: Job
@@ -411,9 +408,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 25610ef2f38d, backup: 5ae000600067, delete: 8e6bee18db38, inspect: de83a2c52c48,
+scheduled: {archive: d4a1090eb60a, backup: 5ae000600067, delete: 8e6bee18db38, inspect: de83a2c52c48,
   listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
-templated: {archive: 6d5f391218a4, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
+templated: {archive: dc27304dbfb3, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
   listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
-volume: {archive: 1dafc6fe5b43, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
+volume: {archive: 46b44bb79d96, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
   restore: 8cb2f40c942c, validate: 0e385b57e40c}
