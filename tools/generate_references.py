@@ -20,6 +20,8 @@ import faunadb.fql.stdlib  # noqa: F401 - importing it fills the registry
 from fauna_operator.__main__ import main as operator_commands
 from fauna_operator.runtime.metrics import Metrics
 from fauna_plugin.__main__ import commands as plugin_commands
+from faunadb.backup.monitor.metrics import render_archiver_metrics
+from faunadb.backup.monitor.recovery import Recovery
 from faunadb.cli.main import commands as faunadb_commands
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.histogram import Histogram
@@ -179,7 +181,7 @@ def _metric_table(scrape: bytes, labels: dict[str, tuple[str, ...]]) -> str:
 
 
 def metrics() -> Iterator[str]:
-    """Yield the metrics of a member and of the operator, from a scrape of each collector."""
+    """Yield the metrics of a member, the operator and the archiver, from a scrape of each."""
     member = MagicMock()  # only the names and help texts are used, not the values
     member.durations = member.wal.syncs = member.node.delays = Histogram()
     yield "## Member metrics"
@@ -197,6 +199,9 @@ def metrics() -> Iterator[str]:
     labels = {each.name: getattr(each, "_labelnames", ()) for each in operator.collect()}
     yield "## Operator metrics"
     yield _metric_table(operator.text(), labels)
+    yield "## Archiver metrics"
+    scrape = render_archiver_metrics(member, Recovery(windows=((0, 0),)))
+    yield _metric_table(scrape, {"faunadb_archiver_recoverable": ("reason",)})
 
 
 GENERATORS = {

@@ -3,6 +3,7 @@
     {clusterID}/log/{incarnation:010d}-{salt}/
         {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries
         gap-{from:020d}-{to:020d}.json           entries that were lost before being archived
+        {segment}.damaged                        a record that a segment is damaged
 
 A restore or a quorum recovery starts a new incarnation, and each has its own folder, because its
 history may diverge from the previous one. Segments may overlap if two archivers ran at once. That
@@ -23,7 +24,7 @@ from typing import NamedTuple
 import msgspec
 import zstandard
 
-from faunadb.backup.manifest import LOG, MIB
+from faunadb.backup.manifest import DAMAGED, LOG, MIB
 from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import Entry
 from faunadb.raft.records import decode_records, encode_records
@@ -77,10 +78,19 @@ class Gap(msgspec.Struct, frozen=True):
 
 
 class ArchiveListing(NamedTuple):
-    """The segments and recorded gaps of one incarnation, ordered by first index."""
+    """The segments and recorded gaps of one incarnation, ordered by first index.
+
+    `damaged` holds the keys of those `segments` that a restore must not use.
+    """
 
     segments: tuple[Segment, ...]
     gaps: tuple[Range, ...]
+    damaged: frozenset[str] = frozenset()
+
+    def damaged_at(self, index: int) -> Segment | None:
+        """Return a damaged segment that holds the entry `index`, if there is one."""
+        found = (each for each in self.segments if each.key in self.damaged)
+        return next((each for each in found if each.first <= index <= each.last), None)
 
     @property
     def last(self) -> int:
@@ -121,13 +131,16 @@ def parse_listing(keys: Iterable[str]) -> ArchiveListing:
     """Parse the object keys of one folder, ignoring unrecognized names."""
     segments: list[Segment] = []
     gaps: list[Range] = []
+    damaged: set[str] = set()
     for key in keys:
         name = key.rpartition("/")[2]
         if match := _SEGMENT.fullmatch(name):
             segments.append(Segment(int(match[1]), int(match[2]), match[3], key))
         elif match := _GAP.fullmatch(name):
             gaps.append(Range(int(match[1]), int(match[2])))
-    return ArchiveListing(tuple(sorted(segments)), tuple(sorted(gaps)))
+        elif name.endswith(DAMAGED):
+            damaged.add(key.removesuffix(DAMAGED))
+    return ArchiveListing(tuple(sorted(segments)), tuple(sorted(gaps)), frozenset(damaged))
 
 
 def encode_segment(
@@ -181,7 +194,7 @@ def segments_covering(listing: ArchiveListing, after: int, through: int | None) 
     path: list[Segment] = []
     covered_to = after
     for segment in listing.segments:
-        if segment.last <= covered_to:
+        if segment.last <= covered_to or segment.key in listing.damaged:
             continue
         if segment.first > covered_to + 1 or (through is not None and covered_to >= through):
             break
@@ -197,6 +210,12 @@ def segments_covering(listing: ArchiveListing, after: int, through: int | None) 
 
 def gap_error_after(listing: ArchiveListing, covered_to: int) -> TargetUnreachable | None:
     """Return an error that describes the gap after `covered_to`, or None if the archive ends."""
+    if damaged := listing.damaged_at(covered_to + 1):
+        return TargetUnreachable(
+            "archive_damaged",
+            f"the archive segment after entry {covered_to} is damaged ({damaged.key}):"
+            " later entries cannot be restored from this backup",
+        )
     later = [segment.first for segment in listing.segments if segment.first > covered_to + 1]
     if not later:
         return None

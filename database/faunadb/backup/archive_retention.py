@@ -25,7 +25,7 @@ from faunadb.backup.archive_format import (
     parse_listing,
 )
 from faunadb.backup.encryption import Refused
-from faunadb.backup.manifest import MANIFEST
+from faunadb.backup.manifest import DAMAGED, MANIFEST
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
@@ -84,7 +84,8 @@ def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> d
 
 
 def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:
-    """Return the keys of the segments and gap records that end at or before `index`."""
+    """Return the keys of the segments and records that end at or before `index`."""
     obsolete = [(each.last, each.key) for each in listing.segments[:-1] if each.last <= index]
+    obsolete += [(last, key + DAMAGED) for last, key in obsolete if key in listing.damaged]
     obsolete += [(gap.last, gap_key(folder, gap)) for gap in listing.gaps if gap.last <= index]
     return [key for _, key in sorted(obsolete)]

@@ -71,6 +71,8 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
     lag_s: float = 0.0
     gaps: list[Gap] = msgspec.field(default_factory=list)
     problem: str = ""
+    failures: int = 0  # failed polls since the process started
+    archived_bytes: int = 0  # compressed bytes that were uploaded since then
 
 
 class ArchiveLimits(NamedTuple):
@@ -174,6 +176,7 @@ class Archiver:
                 self.has_connected.set()
                 self._set_problem("")
             except (MemberFailed, StoreFailed, OSError) as problem:
+                self._status.failures += 1
                 self._set_problem(str(problem))
             await asyncio.sleep(self._limits.poll_s)
 
@@ -284,6 +287,7 @@ class Archiver:
     def _put(self, folder: str, entries: list[Entry]) -> int:
         segment, block = encode_segment(folder, entries, self._salt)
         self._objects.put(segment.key, block)
+        self._status.archived_bytes += len(block)
         return segment.last
 
     async def _record_gap(self, folder: str, gap: Range, reason: str) -> Gap:

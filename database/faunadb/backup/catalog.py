@@ -39,7 +39,7 @@ from faunadb.backup.archive_format import (
     segments_covering,
 )
 from faunadb.backup.encryption import KEY_REQUIRED, Refused
-from faunadb.backup.manifest import LOG, MANIFEST, Manifest, backup_folder
+from faunadb.backup.manifest import DAMAGED, LOG, MANIFEST, Manifest, backup_folder
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.replay import claimed_summary, parse_time, transaction_times
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
@@ -201,11 +201,19 @@ def _read_backup(
     except (Corrupt, ValueError) as error:
         detail = error.detail if isinstance(error, Corrupt) else str(error)
         return UnusableBackup(*ids, f"damaged: {detail}")
-    for part in found.manifest.parts:
+    problem = next(_damaged_objects(found.manifest, sizes), "")
+    return found._replace(damage=UnusableBackup(*ids, f"damaged: {problem}") if problem else None)
+
+
+def _damaged_objects(manifest: Manifest, sizes: Mapping[str, int]) -> Iterator[str]:
+    """Yield a message for each damaged object of a backup that the listing reveals."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    for part in manifest.parts:
         if not part.has_size(sizes.get(f"{folder}/{part.name}")):
-            problem = f"damaged: {part.name} is missing or has the wrong size"
-            return found._replace(damage=UnusableBackup(*ids, problem))
-    return found
+            yield f"{part.name} is missing or has the wrong size"
+    for name in (MANIFEST, *(part.name for part in manifest.parts)):
+        if f"{folder}/{name}{DAMAGED}" in sizes:
+            yield f"see the record {name}{DAMAGED}"
 
 
 def _manifest_or_summary(objects: ObjectStore, ids: tuple[str, str]) -> _Found | None:

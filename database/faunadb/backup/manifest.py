@@ -27,6 +27,7 @@ STORED_BYTES_MAX = PART_BYTES_MAX
 MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
 MANIFEST = "manifest.json"
 LOG = "log"  # folder of the log archive, next to the cluster's backups
+DAMAGED = ".damaged"  # appended to an object's key, it names the record of that object's damage
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")

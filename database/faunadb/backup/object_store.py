@@ -35,6 +35,7 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError, PreconditionError
 from obstore.store import AzureStore, GCSStore, S3Store
 
+from faunadb.backup.manifest import DAMAGED
 from faunadb.backup.store_errors import error_code, summarize
 
 TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
@@ -161,6 +162,15 @@ def open_store(
     if parsed.kind == "file":
         return FolderObjectStore(Path(parsed.path))
     return CloudObjectStore(parsed, credentials_dir, ca_file)
+
+
+def record_damage(objects: ObjectStore, key: str, reason: str) -> None:
+    """Record that the segment, backup part or manifest at `key` is damaged. Raises `StoreFailed`.
+
+    The catalog then omits every time that depends on the object, until the record is deleted. Do
+    not record a missing encryption key or an unsupported format, which are faults of the reader.
+    """
+    objects.put(key + DAMAGED, f"{reason}\n".encode())
 
 
 def _read_secrets(kind: str, folder: Path | None, ca_file: Path | None) -> dict[str, str]:

@@ -11,7 +11,7 @@ from support.process.cluster import ROOT, cluster
 
 pytestmark = pytest.mark.process
 
-PAGE = (ROOT / "docs/reference/metrics.md").read_text()
+PAGE = (ROOT / "docs/reference/metrics.md").read_text().partition("## Archiver metrics")[0]
 
 
 def test_metrics_reference_matches_scrape() -> None:

@@ -1,9 +1,10 @@
 """The `faunadb archive` process, which continuously copies a cluster's log to an object store.
 
-It also applies archive retention and serves two endpoints:
+It also applies archive retention and serves three endpoints:
 
     GET /readyz   200 while the archive lags by at most 60 s
-    GET /status   archived_index, archived_ts, commit, lag_s, gaps, problem
+    GET /status   archived_index, archived_ts, commit, lag_s, gaps, problem, recovery
+    GET /metrics  the same facts for Prometheus
 
 They use plain HTTP because they expose no secrets and the kubelet has no client certificate.
 """
@@ -17,12 +18,15 @@ from typing import Any
 
 import msgspec
 from aiohttp import web
+from prometheus_client import CONTENT_TYPE_LATEST
 
 from faunadb.backup.archive_retention import trim_periodically
 from faunadb.backup.archiver import ArchiveLimits, Archiver
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
+from faunadb.backup.monitor.metrics import render_archiver_metrics
+from faunadb.backup.monitor.recovery import Recovery
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
@@ -114,10 +118,17 @@ def _status_application(archive: Archiver) -> web.Application:
         return web.Response(status=200 if archive.is_ready else 503, text=f"{text}\n")
 
     async def status(_: web.Request) -> web.Response:
-        body = msgspec.json.encode(archive.status())
+        body = msgspec.json.encode(
+            {**msgspec.to_builtins(archive.status()), "recovery": Recovery()}
+        )
         return web.Response(body=body, content_type="application/json")
+
+    async def metrics(_: web.Request) -> web.Response:
+        body = render_archiver_metrics(archive.status(), Recovery())
+        return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
     app = web.Application()
     app.router.add_get("/readyz", ready)
     app.router.add_get("/status", status)
+    app.router.add_get("/metrics", metrics)
     return app

@@ -313,7 +313,12 @@ def delete_backup(**options: Any) -> None:
     "--listen",
     default=":8080",
     show_default=True,
-    help="Listen address for /readyz and /status.",
+    help="Listen address for /readyz, /status and /metrics.",
+)
+@click.option(
+    "--check-only",
+    is_flag=True,
+    help="Do not archive. Only report which times the object store can restore.",
 )
 def archive(**options: Any) -> None:
     """Continuously archive a cluster's log to an object store.
