@@ -50,7 +50,7 @@ spec:
           type: string
           jsonPath: .status.conditions[?(@.type=="Recoverable")].status
         - name: Recovery Point
-          type: date
+          type: string
           jsonPath: .status.backup.lastRecoverableTime
         - name: Last Backup
           type: date
@@ -1967,6 +1967,15 @@ spec:
                         A hash of the cluster ID and the storage settings that the recoverable times
                         apply to. The times are removed when either changes.
                       type: string
+                    baseBackupAttempts:
+                      description: >-
+                        The number of base backups that the operator has started since the cluster
+                        was last recoverable. Each one doubles the delay before the next.
+                      type: integer
+                    lastBaseBackupTime:
+                      description: The time when the operator last started such a backup.
+                      type: string
+                      format: date-time
                     lastSuccessfulName:
                       description: The name of the most recent completed backup.
                       type: string

@@ -75,7 +75,7 @@ def commands(context: click.Context, namespace: str, context_name: str, program:
 @_kubectl_options
 @click.pass_obj
 def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
-    """Show a cluster's members, problems, current operation and backups.
+    """Show a cluster's members, problems, current operation, recoverable times and backups.
 
     Exits with 1 if the cluster NAME is not available for writes, and with 3 if it is available but
     a volume is full or nearly full. Without NAME, lists all clusters in the namespace.
@@ -91,7 +91,7 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
         taken, warning = kubectl.find(BACKUP), ""
     except Refused as refused:  # the user may be allowed to read clusters but not backups
         taken, warning = [], f"backups are not shown: {refused}"
-    for line in output.cluster_lines(cluster, taken):
+    for line in output.cluster_lines(cluster, taken, time.time()):
         click.echo(line)
     if warning:
         click.echo(warning, err=True)

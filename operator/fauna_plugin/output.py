@@ -1,6 +1,7 @@
 """Pure functions that format FaunaClusters, backups and restores for the terminal."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
 
 from fauna_operator.model.objects import Object
 
@@ -22,10 +23,11 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "DrainBlocked": "False",
 }
 TERMINAL_PHASES = ("Completed", "Failed")
+RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
 
 
-def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
-    """Yield the lines of `kubectl fauna status` for one cluster."""
+def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Iterator[str]:
+    """Yield the lines of `kubectl fauna status` for one cluster. `now` is Unix time."""
     metadata, spec, status = cluster["metadata"], cluster["spec"], cluster.get("status") or {}
     ready, desired = status.get("readyReplicas", 0), spec.get("replicas", 3)
     phase = status.get("phase", "not yet reconciled by the operator")
@@ -55,6 +57,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
         for each in status.get("quarantinedVolumes", ())
     ]
     yield from _block("Quarantined volumes", quarantined)
+    if "storage" in spec.get("backup", {}):
+        yield from _block("Recoverable times", list(_recoverable_times(cluster, now)))
     yield from _block("Backups", _backups(metadata["name"], backups))
 
 
@@ -194,6 +198,40 @@ def _ca_rotation(rotation: Object) -> list[str]:
     if phase == "Trusting" and (switch := rotation.get("switchAt")):
         details.append(f"the new CA is published; restart every client before {switch}")
     return [f"{phase}: {detail}" for detail in details] or [phase]
+
+
+def _recoverable_times(cluster: Object, now: float) -> Iterator[str]:
+    """Yield the ranges that can be restored, the gaps between them, and what would be lost."""
+    summary = (cluster.get("status") or {}).get("backup", {})
+    listing = f"kubectl fauna backups {cluster['metadata']['name']}"
+    if "checkedTime" not in summary:
+        yield f"Unknown: the store has not been checked. To read it now: {listing}"
+        return
+    ranges = summary.get("recoverableRanges", ())
+    for position, each in enumerate(ranges):
+        if position == 1 and len(ranges) == RANGES_MAX:
+            yield f"(ranges may be omitted here; to list all of them: {listing})"
+        elif position:
+            yield f"gap: no time between {ranges[position - 1]['to']} and {each['from']}"
+        yield " to ".join(dict.fromkeys((each["from"], each["to"])))
+    if ranges:
+        yield f"A restore now could lose the writes after {_with_age(ranges[-1]['to'], now)}."
+    else:
+        yield "None. If the volumes were lost now, all data would be lost."
+    yield f"The store was checked at {_with_age(summary['checkedTime'], now)}."
+    if not _current_condition(cluster, "Recoverable"):
+        yield "The spec has changed since then, so these times may be those of an earlier store."
+
+
+def _with_age(time: str, now: float) -> str:
+    """Return a timestamp followed by its age.
+
+    >>> _with_age("1970-01-01T00:00:00Z", 3725)
+    '1970-01-01T00:00:00Z (1h02m05s ago)'
+    """
+    minutes, seconds = divmod(max(0, int(now - datetime.fromisoformat(time).timestamp())), 60)
+    age = f"{minutes // 60}h{minutes % 60:02}m{seconds:02}".lstrip("0hm") or "0"
+    return f"{time} ({age}s ago)"
 
 
 def _backups(name: str, backups: Sequence[Object]) -> list[str]:

@@ -172,7 +172,8 @@ def collect(kubectl: Kubectl, name: str, operator_namespace: str, log_lines: int
     """Collect the bundle of the cluster `name`. Raises `Refused` if the cluster cannot be read."""
     cluster, bundle = kubectl.get("faunaclusters.fauna.dev", name), Bundle(log_lines)
     objects = bundle.add_objects("faunacluster.json", lambda: [cluster])
-    bundle.add_text("status.txt", lambda: "\n".join(output.cluster_lines(cluster, ())) + "\n")
+    status = output.cluster_lines(cluster, (), time.time())
+    bundle.add_text("status.txt", lambda: "\n".join(status) + "\n")
     plugin = f"kubectl fauna {version('faunadb-kubernetes')}\n"
     bundle.add_text("versions.txt", lambda: plugin + kubectl.text("version"))
     for kind in CUSTOM_KINDS:

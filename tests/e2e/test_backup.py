@@ -255,7 +255,7 @@ def test_schedule_creates_backups_and_applies_retention(env: BackupEnv) -> None:
 
 
 def test_archiver_stores_new_log_segments(env: BackupEnv) -> None:
-    """Disabling archiving removes the Deployment and the ArchiveHealthy condition."""
+    """Disabling archiving removes the ArchiveHealthy condition."""
     env.archive(enabled=True)
     incarnation = env.database.status()["incarnation"]
     before = set(env.segments(incarnation))

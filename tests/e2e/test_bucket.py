@@ -13,7 +13,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_client import fql
-from support.e2e.backups import BUCKET, BackupEnv, backup_store, storage_spec, take_retained_backup
+from support.e2e.backups import BUCKET, BackupEnv, backup_store, storage_spec
 from support.e2e.restores import TIMEOUT_S, Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
@@ -60,10 +60,12 @@ def lose_every_volume(env: BackupEnv) -> None:
 def delete_everything(env: BackupEnv) -> str:
     """Delete the cluster's objects but no backup data, and return the ID of the base backup."""
     api, delete = env.cluster.api, ("delete", "-n", env.namespace)
-    [base] = api.items(f"{env.path('faunabackups')}?labelSelector=fauna.dev/component=base-backup")
-    name = base["metadata"]["name"]
-    backup_id: str = env.await_phase(name, "Completed")["backupID"]
-    api.merge(env.path("faunabackups", name), {"metadata": {"finalizers": None}})
+    bases = api.items(f"{env.path('faunabackups')}?labelSelector=fauna.dev/component=base-backup")
+    names = [each["metadata"]["name"] for each in bases]
+    [restored] = [name for name in names if name.endswith("-2-base")]
+    backup_id: str = env.await_phase(restored, "Completed")["backupID"]
+    for name in names:
+        api.merge(env.path("faunabackups", name), {"metadata": {"finalizers": None}})
     env.cluster.kubectl(*delete, "faunacluster,faunabackup,faunarestore", "--all")
     env.cluster.kubectl(*delete, "pvc,configmap,secret", "-l", "fauna.dev/cluster=orders")
     return backup_id
@@ -81,7 +83,14 @@ def test_cluster_is_recovered_from_its_bucket(
         database.create(deploy.manifest(kubernetes, replicas=1, backup=backup))
         database.await_ready()
         query(database, 'Collection.create({name: "T"})')
-        first = env.status(take_retained_backup(env, "first"))
+        # The operator takes the first backup, because the archive has none to start from.
+        summary = env.await_condition("Recoverable", "Archiving")["backup"]
+        assert (
+            summary["firstRecoverableTime"]
+            in terminal.run("kubectl fauna -n shop status orders")[1]
+        )
+        [base] = kubernetes.api.items(env.path("faunabackups"))
+        first = env.await_phase(base["metadata"]["name"], "Completed")
         write_and_archive(env, 1)
 
         # The automatic restore is an in-place restore of the backup and the archive.

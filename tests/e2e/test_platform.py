@@ -13,7 +13,6 @@ import pytest
 from devcluster.api import Json
 from devcluster.cluster import Cluster, is_ready
 from devcluster.commands import wait_for
-from devcluster.deploy import condition
 from devcluster.providers.local.control import CUSTOM_DOMAIN
 from support.e2e.backups import BackupEnv, backup_env
 from support.e2e.injector import ASSIGNED_ID, Injector, injecting, sidecar
@@ -112,6 +111,7 @@ def assert_customized(pod: Json, sidecars: set[str]) -> None:
 def test_members_and_archiver_run_with_the_template_and_sidecars(env: BackupEnv) -> None:
     env.archive(enabled=True)
     path = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=fauna.dev/cluster=orders"
+    path += ",!fauna.dev/backup"  # the pod of the base backup
     pods = env.cluster.api.items(path)
 
     components = sorted(pod["metadata"]["labels"]["fauna.dev/component"] for pod in pods)
@@ -142,7 +142,7 @@ def test_backup_completes_despite_sidecars(
 
         wait_for("the end of the backup", reported_and_ended, seconds_max=TIMEOUT_S, every=0.5)
         assert (1, "Completed") == (env.status(name)["attempts"], env.status(name)["phase"])
-        assert "True" == condition(env.database.status(), "BackupHealthy")
+        env.await_condition("BackupHealthy", "LastBackupVerified")
         folder = env.folder(name)
         assert list(folder.glob("*"))
         env.cluster.api.delete(env.path("faunabackups", name))

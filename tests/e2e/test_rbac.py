@@ -41,6 +41,9 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     expire_quarantine(env.database)
     env.archive(enabled=True)
     env.archive(enabled=False)
+    for backup in (None, {"storage": storage_spec(env.server)}):  # this deletes the archiver
+        env.cluster.api.merge(env.database.path, {"spec": {"backup": backup}})
+        env.await_condition("Recoverable", "BackupAvailable" if backup else "")
     exercise_backups(env)
     back_up_with_a_sidecar(env)
     declare_and_delete_database(env)

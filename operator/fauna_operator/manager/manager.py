@@ -9,8 +9,10 @@ operator has the least. A stalled watch ends the process.
 import asyncio
 import logging
 import signal
+from functools import partial
 
 from fauna_operator.clients.admin_api import AdminClient, AdminSession
+from fauna_operator.clients.archiver_api import read_report
 from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
@@ -133,7 +135,14 @@ def _work_queue(
             "FaunaDatabase": lambda key: DatabaseReconciler(
                 kube, DatabaseClient(admin_session, key[0]), key, policy=policy
             ),
-            ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes, policy=policy),
+            ARCHIVE: lambda key: ArchiveReconciler(
+                kube,
+                key,
+                changes=changes,
+                read_report=partial(read_report, admin_session, key[0]),
+                metrics=metrics,
+                policy=policy,
+            ),
         },
     )
     return queue

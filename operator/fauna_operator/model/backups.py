@@ -11,6 +11,7 @@ a `Record` unless a Job then verifies it, and other controllers read only the `R
 """
 
 import hashlib
+import itertools
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 
@@ -18,7 +19,7 @@ import msgspec
 
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition, has_foreign_status
-from fauna_operator.model.dates import epoch
+from fauna_operator.model.dates import LAST_S, epoch
 from fauna_operator.model.stores import BackupStore
 
 FINALIZER = "fauna.dev/backup-data"
@@ -245,3 +246,38 @@ class SourceCluster(msgspec.Struct, frozen=True):
     tolerations: tuple[Mapping[str, Any], ...] = ()
     pod_template: Mapping[str, Any] = {}  # for the Jobs that take and delete backups
     template_error: str = ""  # why that template is invalid; "" if it is valid
+
+
+Micros = Annotated[int, msgspec.Meta(ge=0, le=int(LAST_S) * 1_000_000)]  # since the Unix epoch
+
+
+class Recovery(msgspec.Struct, frozen=True):
+    """What the archiver has found in the store. The defaults describe an unchecked store."""
+
+    checked_us: Micros = 0
+    windows: tuple[tuple[Micros, Micros], ...] = ()  # the recoverable times, in ascending order
+    reason: Literal[  # why the promised recovery point cannot be restored; "" if it can
+        "",
+        "NoBackup",
+        "BackupDamaged",
+        "ArchiveGap",
+        "ArchiveDamaged",
+        "ArchiveLagging",
+        "StoreUnavailable",
+        "NotChecked",
+    ] = "NotChecked"
+    message: str = ""
+    needs_backup: bool = False  # a new backup would remove the reason
+
+    def __post_init__(self) -> None:
+        ends = list(itertools.chain.from_iterable(self.windows))
+        if ends != sorted(ends) or (not self.reason and (self.needs_backup or not ends)):
+            raise ValueError("the windows are out of order, or contradict the reason")
+
+
+class ArchiverReport(msgspec.Struct, frozen=True):
+    """The parts of the archiver's `GET /status` that the operator uses."""
+
+    cluster_id: str
+    incarnation: int = 0
+    recovery: Recovery = Recovery()

@@ -21,7 +21,7 @@ QUARANTINED = f"{GROUP}/quarantined"
 BACKUP = f"{GROUP}/backup"
 SCHEDULE = f"{GROUP}/schedule"
 AUTO_RESTORE = "auto-restore"  # the component of a FaunaRestore that the operator created
-BASE_BACKUP = "base-backup"  # the component of the FaunaBackup that follows a restore
+BASE_BACKUP = "base-backup"  # the component of a FaunaBackup that makes a cluster recoverable
 DATABASE = f"{GROUP}/database"
 MANAGED_BY = "app.kubernetes.io/managed-by"
 OPERATOR = "fauna-operator"  # the value of MANAGED_BY
@@ -49,6 +49,7 @@ RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # as set by `kubectl rollout
 CLIENT_PORT = 8443
 ADMIN_PORT = 8444
 PEER_PORT = 7500
+ARCHIVE_PORT = 8080
 
 
 def labels(

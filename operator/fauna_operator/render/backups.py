@@ -29,7 +29,6 @@ EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 GRACE_S = 10
-ARCHIVE_PORT = 8080
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
@@ -148,15 +147,16 @@ def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest
 
 
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
-    """Return the single-pod Deployment that continuously archives committed log entries."""
-    assert cluster.storage is not None, "the CRD requires storage if archiving is enabled"
+    """Return the single-pod Deployment that checks the store and, if enabled, archives the log."""
+    assert cluster.storage is not None, "a cluster without storage has no archiver"
     members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
     args = [
         "archive",
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
         f"--cluster-id={cluster.cluster_id}",
-        f"--listen=:{ARCHIVE_PORT}",
+        f"--listen=:{names.ARCHIVE_PORT}",
+        *(() if desired.spec.backup.archive.enabled else ("--check-only",)),
     ]
     tls = {"secretName": tls_secret(desired.name), "defaultMode": 0o440}
     pod = _store_pod(
@@ -169,9 +169,9 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     )
     pod["restartPolicy"] = "Always"
     (container,) = pod["containers"]
-    container["ports"] = [{"name": "archive", "containerPort": ARCHIVE_PORT}]
+    container["ports"] = [{"name": "archive", "containerPort": names.ARCHIVE_PORT}]
     container["readinessProbe"] = {
-        "httpGet": {"path": "/readyz", "port": ARCHIVE_PORT},
+        "httpGet": {"path": "/readyz", "port": names.ARCHIVE_PORT},
         "periodSeconds": 5,
         "timeoutSeconds": 5,
     }
@@ -183,7 +183,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
-    deployment = {
+    deployment: Manifest = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {
@@ -194,7 +194,11 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         },
         "spec": spec,
     }
-    return customize_workload(deployment, pod_template(desired.spec, "archive"))
+    deployment = customize_workload(deployment, pod_template(desired.spec, "archive"))
+    # The hash on the pod shows whether its report is about the current store.
+    annotations = deployment["spec"]["template"]["metadata"].setdefault("annotations", {})
+    annotations[names.TEMPLATE_HASH] = deployment["metadata"]["annotations"][names.TEMPLATE_HASH]
+    return deployment
 
 
 def tls_secret(cluster: str) -> str:

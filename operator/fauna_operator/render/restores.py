@@ -53,21 +53,19 @@ def base_backup_name(desired: Desired, identity: ClusterIdentity) -> str:
     return f"{_incarnation_name(desired, identity)}-base"
 
 
-def base_backup(desired: Desired, identity: ClusterIdentity) -> Manifest:
-    """Return the FaunaBackup of a restored cluster that does not accept writes yet."""
+def base_backup(desired: Desired, name: str, *, is_open: bool) -> Manifest:
+    """Return a base backup. A cluster is not open from a restore until it accepts writes."""
+    # The other members of a restored cluster may still be joining.
+    options = {} if is_open else {"target": "Leader", "allowUnhealthyCluster": True}
     return {
         "apiVersion": names.API_VERSION,
         "kind": "FaunaBackup",
         "metadata": {
-            "name": base_backup_name(desired, identity),
+            "name": name,
             "namespace": desired.namespace,
             "labels": names.labels(desired, component=names.BASE_BACKUP),
         },
-        "spec": {
-            "clusterRef": {"name": desired.name},
-            "target": "Leader",  # the other members may still be joining
-            "allowUnhealthyCluster": True,
-        },
+        "spec": {"clusterRef": {"name": desired.name}, **options},
     }
 
 

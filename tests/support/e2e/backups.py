@@ -21,7 +21,8 @@ from devcluster import deploy
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
-from devcluster.deploy import API_PATH, Database, condition, exists
+from devcluster.deploy import API_PATH, Database, exists
+from fauna_operator.model.conditions import find_condition
 from support.s3 import S3Server, s3_server
 
 TIMEOUT_S = 600.0
@@ -126,14 +127,27 @@ class BackupEnv:
         """Enable or disable log archiving and wait for the change to take effect."""
         spec = {"backup": {"archive": {"enabled": enabled}}}
         self.cluster.api.merge(self.database.path, {"spec": spec})
-        path = f"/apis/apps/v1/namespaces/{self.namespace}/deployments/{self.database.name}-archive"
+        if enabled:  # this includes the base backup, if the archive needs one
+            self.await_condition("ArchiveHealthy", "Archiving")
+        else:
+            self.await_condition("ArchiveHealthy", "")
 
-        def applied() -> bool:
-            healthy = condition(self.database.status(), "ArchiveHealthy")
-            return healthy == "True" if enabled else not healthy and not exists(self.cluster, path)
+    def await_condition(self, kind: str, reason: str) -> Json:
+        """Wait until a condition has this reason ("" if absent); return the cluster's status."""
 
-        what = f"the archive to be {'healthy' if enabled else 'gone'}"
-        wait_for(what, applied, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+        def reached() -> Json | None:
+            resource = self.database.resource()
+            found = find_condition(resource["status"], kind)
+            generation = resource["metadata"]["generation"]
+            is_current = found.get("observedGeneration", generation) == generation
+            return resource["status"] if is_current and found.get("reason", "") == reason else None
+
+        try:
+            what = f"{kind} to be {reason or 'gone'}"
+            return wait_for(what, reached, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+        except Exception as error:
+            error.add_note(json.dumps([self.database.status(), self.archive_status()]))
+            raise
 
     def archive_status(self) -> Json:
         """Return the archiver's /status response, or {} if no archiver pod responds."""

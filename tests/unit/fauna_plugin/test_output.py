@@ -3,7 +3,9 @@
 import asyncio
 from typing import Any
 
+from fauna_operator.controllers.archive.model import RANGES_MAX
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.model.dates import epoch
 from fauna_plugin import output
 from support.k8s.fake_cluster import NAME, NAMESPACE, converge, new_environment
 
@@ -59,7 +61,7 @@ def test_status_shows_summary_members_and_only_abnormal_conditions() -> None:
     )
     own_backup = backup("orders-1", "orders", phase="Completed", size="1.2Gi", verified="Restore")
 
-    lines = list(output.cluster_lines(found, [own_backup, backup("another", "bank")]))
+    lines = list(output.cluster_lines(found, [own_backup, backup("another", "bank")], 0))
 
     assert """\
 shop/orders: Degraded, 2 of 3 members ready
@@ -85,7 +87,7 @@ Backups:
 
 def test_cluster_without_status_is_shown() -> None:
     unreconciled = {**cluster(), "status": {}}
-    lines = list(output.cluster_lines(unreconciled, []))
+    lines = list(output.cluster_lines(unreconciled, [], 0))
     assert "shop/orders: not yet reconciled by the operator, 0 of 3 members ready" == lines[0]
     assert (False, False) == (output.is_available(unreconciled), output.is_ready(unreconciled))
 
@@ -123,17 +125,17 @@ def test_plugin_knows_healthy_value_of_every_operator_condition() -> None:
 
 def test_condition_is_shown_only_when_abnormal() -> None:
     good = [condition(kind, status) for kind, status in output.HEALTHY_STATUS.items()]
-    assert "Problems:" not in list(output.cluster_lines(cluster(*good), []))
+    assert "Problems:" not in list(output.cluster_lines(cluster(*good), [], 0))
     opposite = {"True": "False", "False": "True"}
     bad = [
         condition(kind, opposite[status], "Why") for kind, status in output.HEALTHY_STATUS.items()
     ]
-    lines = "\n".join(output.cluster_lines(cluster(*bad), []))
+    lines = "\n".join(output.cluster_lines(cluster(*bad), [], 0))
     assert all(f"  {kind}=" in lines for kind in output.HEALTHY_STATUS)
 
 
 def test_status_shows_a_quarantined_volume_without_a_deletion_time() -> None:
-    lines = output.cluster_lines(cluster(quarantinedVolumes=[{"name": "data-orders-2"}]), [])
+    lines = output.cluster_lines(cluster(quarantinedVolumes=[{"name": "data-orders-2"}]), [], 0)
 
     assert "data-orders-2  until you delete it" in "\n".join(lines)
 
@@ -149,7 +151,7 @@ def test_progress_of_a_pending_backup_includes_the_cause() -> None:
 
 def test_status_shows_a_ca_rotation_and_the_deadline_for_clients() -> None:
     def last_lines(**rotation: Any) -> list[str]:
-        return list(output.cluster_lines(cluster(tls={"rotation": rotation}), []))[-2:]
+        return list(output.cluster_lines(cluster(tls={"rotation": rotation}), [], 0))[-2:]
 
     switch = "2027-03-26T08:07:30Z"
 
@@ -160,3 +162,38 @@ def test_status_shows_a_ca_rotation_and_the_deadline_for_clients() -> None:
     assert ["CA rotation:", "  Reissuing: waiting for Pod orders-3"] == last_lines(
         phase="Reissuing", switchAt=switch, waitingFor=["Pod orders-3"]
     )
+
+
+def recoverable_times(*conditions: Object, **summary: Any) -> list[str]:
+    found = cluster(*conditions, backup=summary)
+    found["spec"]["backup"] = {"storage": {}}
+    lines = list(output.cluster_lines(found, [], epoch("2026-01-01T12:00:30Z")))
+    return [line.strip() for line in lines[lines.index("Recoverable times:") + 1 :]]
+
+
+def test_status_shows_the_ranges_the_gaps_and_the_possible_loss() -> None:
+    one, two, three = (f"2026-01-01T{hour}:00:00.000001Z" for hour in ("08", "09", "11"))
+    ranges = [{"from": one, "to": two}, {"from": three, "to": three}]
+
+    lines = recoverable_times(
+        condition("Recoverable", "False"),
+        recoverableRanges=ranges,
+        checkedTime="2026-01-01T12:00:00Z",
+    )
+
+    assert [
+        f"{one} to {two}",
+        f"gap: no time between {two} and {three}",
+        three,
+        f"A restore now could lose the writes after {three} (1h00m29s ago).",
+        "The store was checked at 2026-01-01T12:00:00Z (30s ago).",
+    ] == lines
+
+
+def test_status_distinguishes_an_empty_an_unchecked_and_an_earlier_store() -> None:
+    empty = recoverable_times(checkedTime="2026-01-01T12:00:00Z")
+
+    assert empty[0].startswith("None.")
+    assert empty[-1].startswith("The spec has changed")
+    assert recoverable_times()[0].startswith("Unknown:")
+    assert RANGES_MAX == output.RANGES_MAX

@@ -1,4 +1,4 @@
-"""API writes for the archive controller: the backup certificate and the archiver."""
+"""API writes for the archive controller: the backup certificate, the archiver and backups."""
 
 from base64 import b64encode
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from fauna_operator import pki
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCertificate
 from fauna_operator.errors import Stale
-from fauna_operator.model import Apply, Delete, Desired, names
+from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.objects import secret_data
 from fauna_operator.render.ownership import belongs_to_cluster
 from fauna_operator.runtime.writer import ResourceWriter
@@ -30,6 +30,8 @@ class Actor:
                 await self._issue_certificate(action)
             case Apply():
                 await self.writer.apply(action.manifest)
+            case Create():
+                await self.writer.create(action.manifest)
             case Delete():
                 await self.writer.delete(action.kind, action)
             case _:

@@ -1,24 +1,32 @@
-"""API reads for the archive controller: the CA, the backup certificate, backups and archiver."""
+"""The reads of the archive controller: certificates, backups, the archiver and its report."""
 
 import asyncio
 
+import msgspec
+
 from fauna_operator import pki
+from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.controllers.archive.plan import BackupSummary, Observation
+from fauna_operator.controllers.archive.model import Observation
+from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
-from fauna_operator.model.backups import KIND, Record
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.backups import KIND, ArchiverReport, Backup, SourceCluster
+from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.backups import parse_cluster, tls_secret
+from fauna_operator.render.backups import archive_deployment, parse_cluster, tls_secret
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
 async def observe(
-    kube: KubernetesReader, desired: Desired, resource: Object, policy: OperatorPolicy
+    kube: KubernetesReader,
+    read_report: ReadReport,
+    desired: Desired,
+    resource: Object,
+    policy: OperatorPolicy,
 ) -> Observation:
-    """Read the backup-related objects of a cluster. Raises `OperatorError` if a read fails."""
+    """Read the backup-related objects of a cluster. Raises `OperatorError` if an API read fails."""
     namespace, source = desired.namespace, parse_cluster(resource, policy.member_image)
     assert source is not None, "the reconciler skips a cluster that is being deleted"
     try:
@@ -29,27 +37,74 @@ async def observe(
             archiver = group.create_task(
                 kube.get("Deployment", namespace, f"{desired.name}-archive")
             )
+            exclusive = group.create_task(_is_store_exclusive(kube, namespace, source))
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
     deployment = _if_owned(archiver.result(), desired)
-    return Observation(
+    items = [item for item in backups.result() if item["spec"]["clusterRef"]["name"] == source.name]
+    observed = Observation(
         source=source,
         desired=desired,
+        status=resource.get("status") or {},
         ca=pki.authorities(secret_data(if_own(ca.result(), desired.name) or {})),
         certificate=pki.stored_certificate(secret_data(if_own(tls.result(), desired.name) or {})),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
-        members_stopped=bool(find_condition(resource.get("status") or {}, "Hibernated", "True")),
         backups=tuple(
-            BackupSummary(
-                item["metadata"]["name"], record.phase, record.completed_at, record.verified_at
-            )
-            for item in backups.result()
-            if item["spec"]["clusterRef"]["name"] == desired.name
-            if not (record := Record.from_resource(item)).is_rejected_claim
+            backup
+            for backup in map(Backup.from_resource, items)
+            if not backup.record.is_rejected_claim
         ),
+        base_backups=frozenset(
+            item["metadata"]["name"]
+            for item in items
+            if is_managed(item, names.COMPONENT, names.BASE_BACKUP)
+            if "storage" not in item["spec"]
+        ),
+        store_is_exclusive=exclusive.result(),
     )
+    if deployment is None or not observed.needs_archiver or has_foreign_status(resource):
+        return msgspec.structs.replace(observed, no_report="the archiver has not been created yet")
+    try:
+        report = await _read_report(kube, read_report, desired, source)
+    except (Refused, Unreachable) as error:
+        why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
+        return msgspec.structs.replace(observed, no_report=why)
+    return msgspec.structs.replace(observed, report=report)
+
+
+async def _read_report(
+    kube: KubernetesReader, read_report: ReadReport, desired: Desired, source: SourceCluster
+) -> ArchiverReport:
+    """Query the pod that runs with the current spec. Raises `Refused` or `Unreachable`."""
+    wanted = archive_deployment(desired, source)
+    template_hash = wanted["metadata"]["annotations"][names.TEMPLATE_HASH]
+    replica_set = "ReplicaSet", wanted["metadata"]["name"]
+    for pod in await kube.find("Pod", desired.namespace, wanted["spec"]["selector"]["matchLabels"]):
+        metadata, status = pod["metadata"], pod.get("status", {})
+        owners = metadata.get("ownerReferences", ())
+        if (
+            replica_set in ((owner["kind"], owner["name"].rpartition("-")[0]) for owner in owners)
+            and metadata.get("annotations", {}).get(names.TEMPLATE_HASH) == template_hash
+            and "deletionTimestamp" not in metadata
+            and status.get("phase") == "Running"
+            and status.get("podIP")
+        ):
+            report = await read_report(status["podIP"])
+            if report.cluster_id != source.cluster_id:
+                raise Refused(f"pod {metadata['name']} reports another cluster ID")
+            return report
+    raise Unreachable("no pod is running with the current spec")
+
+
+async def _is_store_exclusive(
+    kube: KubernetesReader, namespace: str, source: SourceCluster
+) -> bool:
+    if source.storage is None or not source.storage.pvc_name:
+        return False
+    pvc = await kube.get("PersistentVolumeClaim", namespace, source.storage.pvc_name)
+    return "ReadWriteMany" not in (pvc or {}).get("spec", {}).get("accessModes", ())
 
 
 def _if_owned(deployment: Object | None, desired: Desired) -> Object | None:

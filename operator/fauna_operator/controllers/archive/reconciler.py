@@ -1,4 +1,4 @@
-"""The reconcile loop for a cluster's backup certificate, log archiver and backup status."""
+"""The reconcile loop for a cluster's backup certificate, log archiver, base backups and status."""
 
 import logging
 import time
@@ -6,23 +6,44 @@ from collections.abc import Callable
 
 import msgspec
 
+from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.act import Actor
+from fauna_operator.controllers.archive.base_backups import started_event
+from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
-from fauna_operator.controllers.archive.plan import IssueBackupCertificate, plan, updated_status
-from fauna_operator.errors import Refused
-from fauna_operator.model import Desired
-from fauna_operator.model.objects import Key
+from fauna_operator.controllers.archive.plan import Action, IssueBackupCertificate, plan
+from fauna_operator.controllers.archive.status import (
+    RECOVERABLE,
+    events_for_transition,
+    is_routine,
+    updated_status,
+)
+from fauna_operator.errors import Refused, Unreachable
+from fauna_operator.model import Create, Delete, Desired, names
+from fauna_operator.model.actions import Event
+from fauna_operator.model.backups import ArchiverReport
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
+from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
+from fauna_operator.runtime.writer import ResourceWriter
 
 log = logging.getLogger(__name__)
 
 IDLE_S = 300.0  # changes to the cluster or its backups wake the loop sooner
-ARCHIVING_S = 10.0  # the archiver's Deployment is not watched, so it has to be polled
+POLL_S = 15.0  # neither the archiver's Deployment nor its report is watched
+SETTLING_POLL_S, SETTLING_S = 2.0, 120.0  # just after the cluster has stopped being recoverable
+ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
+
+
+async def _no_report(_ip: str) -> ArchiverReport:
+    raise Unreachable("the operator has no client for the archiver")
 
 
 class ArchiveReconciler(Reconciler):
@@ -39,11 +60,16 @@ class ArchiveReconciler(Reconciler):
         clock: Callable[[], float] = time.time,
         changes: ChangeTracker | None = None,
         *,
+        read_report: ReadReport = _no_report,
+        metrics: Metrics | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._clock = clock
         self._changes = changes
+        self._read_report = read_report
+        self._metrics = metrics
+        self._written_at = 0.0  # Unix time of the last status write
         # The change count and the time of the last reconcile, if that one had nothing to do.
         self._idle: tuple[int, float] | None = None
 
@@ -60,34 +86,68 @@ class ArchiveReconciler(Reconciler):
         if resource is None:
             return None
         desired = Desired.from_resource(resource, self._policy.member_image)
-        if desired.deleting or desired.spec.paused:
+        if desired.deleting:
             return IDLE_S
+        observed = await observe(self._kube, self._read_report, desired, resource, self._policy)
         now = self._clock()
-        observed = await observe(self._kube, desired, resource, self._policy)
         actions = plan(observed, now)
         writer = self._writer_for(resource)
-        actor = Actor(self._kube, writer, desired, now)
-        for action in actions:
-            log.info("%s/%s: %s", desired.namespace, desired.name, action)
-            try:
-                await actor.perform(action)
-            except Refused as refused:
-                for_certificate = isinstance(action, IssueBackupCertificate)
-                if not observed.archive_enabled and not for_certificate:
-                    raise
-                log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
-                reason = "CreateRefused" if refused.code else refused.reason
-                name = tls_secret(desired.name) if for_certificate else f"{desired.name}-archive"
-                problem = Problem(name, reason, f"({refused})")
-                observed = msgspec.structs.replace(
-                    observed,
-                    archiver_problem=problem,
-                    certificate_problem=problem if for_certificate else None,
-                )
-        status = updated_status(observed, writer.status, desired.generation, now)
-        if status is not None:
-            await writer.replace_status(status)
-        idle = not actions and status is None and not observed.archive_enabled
-        if count is not None and idle:
+        try:
+            for action in actions:
+                observed = await self._perform(writer, action, observed, now)
+        finally:  # a failed action must not leave a true condition behind
+            attempted = any(isinstance(action, Create) for action in actions)
+            status = updated_status(observed, now, attempted=attempted)
+            await self._write_status(writer, desired, status, now)
+        if observed.needs_archiver and not observed.members_stopped:
+            since = find_condition(writer.status, RECOVERABLE, "False").get("lastTransitionTime")
+            return SETTLING_POLL_S if since and 0 <= now - epoch(since) < SETTLING_S else POLL_S
+        if count is not None and not actions and writer.status == status:
             self._idle = count, now
-        return ARCHIVING_S if observed.archive_enabled or observed.certificate_problem else IDLE_S
+        return POLL_S if observed.certificate_problem else IDLE_S
+
+    async def _perform(
+        self, writer: ResourceWriter, action: Action, observed: Observation, now: float
+    ) -> Observation:
+        """Perform an action, and return `observed` with the problem if it was refused."""
+        desired = observed.desired
+        log.info("%s/%s: %s", *self._key, action)
+        try:
+            await Actor(self._kube, writer, desired, now).perform(action)
+        except Refused as refused:
+            if isinstance(action, Create):
+                event = Event("BaseBackupRefused", str(refused), warning=True)
+                await writer.emit(event, names.labels(desired), now)
+            if isinstance(action, Create | Delete):
+                raise
+            log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
+            for_certificate = isinstance(action, IssueBackupCertificate)
+            reason = "CreateRefused" if refused.code else refused.reason
+            name = tls_secret(desired.name) if for_certificate else f"{desired.name}-archive"
+            problem = Problem(name, reason, f"({refused})")
+            return msgspec.structs.replace(
+                observed,
+                archiver_problem=problem,
+                certificate_problem=problem if for_certificate else None,
+            )
+        if isinstance(action, Create):
+            await writer.emit(started_event(action, observed, now), names.labels(desired), now)
+        return observed
+
+    async def _write_status(
+        self, writer: ResourceWriter, desired: Desired, status: Object, now: float
+    ) -> None:
+        """Write a changed status. No controller acts on these fields, so none is woken."""
+        original, before = writer.resource, writer.status
+        if is_routine(before, status) and 0 <= now - self._written_at < ROUTINE_WRITE_S:
+            return
+        if not await writer.set_status(status):
+            return
+        self._written_at = now
+        if self._changes:
+            versions = (each["metadata"]["resourceVersion"] for each in (original, writer.resource))
+            self._changes.record_own_write((names.KIND, *self._key), *versions)
+        if self._metrics:
+            self._metrics.record_resource(writer.resource)
+        for event in events_for_transition(before, status):
+            await writer.emit(event, names.labels(desired), now)

@@ -33,7 +33,7 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
 async def _read_base_backups(
     kube: KubernetesReader, schedule: Schedule
 ) -> tuple[ScheduledBackup, ...]:
-    """Return the backups that followed restores of the cluster, if they share our storage."""
+    """Return the base backups of the cluster, if they share our storage."""
     spec = schedule.spec.template.spec
     if spec.storage is not None:
         return ()

@@ -93,7 +93,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     backups: tuple[ScheduledBackup, ...] = ()
     in_use: frozenset[str] = frozenset()  # names of the backups that a FaunaRestore is reading
-    # The base backups that followed restores, and inherited backups that failed verification.
+    # The cluster's base backups, and inherited backups that failed verification.
     others: tuple[ScheduledBackup, ...] = ()
     cluster_hibernated: bool = False
     unverified_times: tuple[float, ...] = ()  # of the runs whose names inherited backups have taken

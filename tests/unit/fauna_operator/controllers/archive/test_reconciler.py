@@ -1,23 +1,22 @@
 """Tests of the archive controller: the backup certificate, backup status and log archiving."""
 
 import asyncio
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from typing import Any
 
 import pytest
 from cryptography import x509
 
-from fauna_operator import pki
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.policy import DEFAULT_POLICY
+from support.k8s.fake_archiver import with_ca
 from support.k8s.fake_jobs import (
     CLUSTER,
     CLUSTER_ID,
-    LABELS,
     NAMESPACE,
     BackupEnvironment,
     backup,
@@ -26,20 +25,6 @@ from support.k8s.fake_jobs import (
 )
 
 DAY = 86_400.0
-
-
-def with_ca(env: BackupEnvironment) -> BackupEnvironment:
-    """Add the cluster's CA, and remove the placeholder backup certificate."""
-    pair = pki.create_ca(CLUSTER, env.now)
-    data = {
-        key: b64encode(value).decode()
-        for key, value in (("tls.crt", pair.certificate), ("tls.key", pair.key))
-    }
-    env.put(
-        {"kind": "Secret", "metadata": {"name": f"{CLUSTER}-ca", "labels": LABELS}, "data": data}
-    )
-    env.remove("Secret", f"{CLUSTER}-backup-tls")
-    return env
 
 
 def reconcile(env: BackupEnvironment) -> None:
@@ -165,7 +150,7 @@ def test_shutdown_removes_finalizers_only_in_terminating_namespace(terminating: 
 
 
 def test_archiver_deployment_follows_spec() -> None:
-    """It is updated when the members change, and its readiness is reported as a condition."""
+    """It is updated when the members change, and only checks the store without archiving."""
     env = with_ca(new_environment())
     resource = env.objects["FaunaCluster", CLUSTER]
     resource["spec"]["backup"]["archive"] = {"enabled": True}
@@ -182,7 +167,7 @@ def test_archiver_deployment_follows_spec() -> None:
 
     deployment["status"] = {"readyReplicas": 1}
     reconcile(env)
-    assert "True" == condition(env, "ArchiveHealthy")
+    assert "False" == condition(env, "ArchiveHealthy")  # readiness says nothing about the store
 
     env.objects["FaunaCluster", CLUSTER]["status"]["members"].pop()
     reconcile(env)
@@ -191,8 +176,13 @@ def test_archiver_deployment_follows_spec() -> None:
     env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": False}
     for _ in range(2):
         reconcile(env)
-    assert ("Deployment", f"{CLUSTER}-archive") not in env.objects
+    assert "--check-only" not in container["args"]
+    assert "--check-only" in deployment["spec"]["template"]["spec"]["containers"][0]["args"]
     assert "" == condition(env, "ArchiveHealthy")
+
+    del env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]
+    reconcile(env)
+    assert ("Deployment", f"{CLUSTER}-archive") not in env.objects
 
 
 def test_archiver_stops_after_the_members_in_hibernation_and_starts_again() -> None:

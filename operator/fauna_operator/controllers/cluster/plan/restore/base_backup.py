@@ -27,7 +27,7 @@ def take_base_backup(view: View) -> Outcome:
         return NOTHING
     backup, name = view.observed.base_backup, base_backup_name(view.desired, view.identity)
     if backup is None and name not in view.observed.rejections:
-        return Outcome((Create(base_backup(view.desired, view.identity)),))
+        return Outcome((Create(base_backup(view.desired, name, is_open=False)),))
     if backup is None or backup.finished or not settings.archive.enabled:
         return NOTHING
     has_all_voters = len(view.configuration.voters) >= view.desired.spec.voters

@@ -1,0 +1,108 @@
+"""The input of the archive controller's planner."""
+
+import msgspec
+
+from fauna_operator.model import Authorities, Certificate, Desired, names
+from fauna_operator.model.backups import (
+    COMPLETED,
+    ArchiverReport,
+    Backup,
+    Recovery,
+    SourceCluster,
+)
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.objects import Object
+from fauna_operator.model.problems import Problem
+
+CHECK_AGE_S_MAX = 900.0  # an older check of the store is no basis for a condition or an action
+RANGES_MAX = 20
+
+
+class Observation(msgspec.Struct, frozen=True):
+    """The backup-related objects of a cluster, as read by one reconcile."""
+
+    source: SourceCluster
+    desired: Desired
+    status: Object = {}  # the FaunaCluster's stored status
+    ca: Authorities | None = None  # None until the CA exists
+    certificate: Certificate | None = None
+    backups: tuple[Backup, ...] = ()
+    base_backups: frozenset[str] = frozenset()  # the names of those that the operator created
+    archiver: Object | None = None  # the archiver's Deployment
+    # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
+    foreign_archiver: Object | None = None
+    # From a pod that runs with the current spec. If it is None, `no_report` says why.
+    report: ArchiverReport | None = None
+    no_report: str = ""
+    archiver_problem: Problem | None = None  # why the archiver is not running
+    certificate_problem: Problem | None = None  # why the certificate cannot be stored
+    store_is_exclusive: bool = False  # the store is a PVC that is not ReadWriteMany
+
+    @property
+    def archive_enabled(self) -> bool:
+        """Whether log archiving is enabled and has storage."""
+        return self.desired.spec.backup.archive.enabled and self.source.storage is not None
+
+    @property
+    def needs_archiver(self) -> bool:
+        """Whether a pod must archive the log, or at least check the store.
+
+        A pod that only checks must not keep the backup Jobs from mounting an exclusive volume.
+        """
+        can_check = self.source.storage is not None and not self.store_is_exclusive
+        return self.archive_enabled or can_check
+
+    @property
+    def uses_backups(self) -> bool:
+        """Whether the cluster has backup storage configured or has any FaunaBackup."""
+        return self.source.storage is not None or bool(self.backups)
+
+    @property
+    def members_stopped(self) -> bool:
+        """Whether the cluster's Hibernated condition is true."""
+        return bool(find_condition(self.status, "Hibernated", "True"))
+
+    @property
+    def store_hash(self) -> str:
+        """A hash of the cluster ID and the storage settings."""
+        return names.digest([self.source.cluster_id, self.source.storage])
+
+    @property
+    def stored_summary(self) -> Object:
+        """The stored `status.backup`, or {} if it describes another store or cluster ID."""
+        summary: Object = self.status.get("backup") or {}
+        return summary if summary.get("checkedStore") == self.store_hash else {}
+
+    def is_in_store(self, backup: Backup) -> bool:
+        """Return whether a backup has started, for this cluster ID and in the current store."""
+        record, source = backup.record, self.source
+        return (record.cluster_id, record.storage) == (source.cluster_id, source.storage)
+
+    def recovery(self, now: float) -> Recovery:
+        """Return the archiver's findings if they are current, and otherwise the reason for doubt.
+
+        `checked_us` is 0 unless the result comes from a recent and successful check.
+        """
+        report = self.report
+        if report is None:
+            return Recovery(message=str(self.archiver_problem or self.no_report))
+        found = report.recovery
+        checked = found.checked_us / 1e6
+        if found.reason in ("NotChecked", "StoreUnavailable"):
+            return Recovery(reason=found.reason, message=found.message)
+        if abs(now - checked) > CHECK_AGE_S_MAX:
+            return Recovery(message="the archiver has not checked the store recently; see its log")
+        if report.incarnation < self.source.incarnation and not found.reason:
+            return Recovery(message="the archiver has not reached the restored cluster yet")
+        for backup in self.backups if found.needs_backup else ():
+            is_usable = backup.record.phase == COMPLETED and self.is_in_store(backup)
+            if is_usable and epoch(backup.record.completed_at) > checked:
+                why = f"the store has not been checked since FaunaBackup {backup.name} completed"
+                return Recovery(message=why)
+        return found
+
+
+def listed_windows(recovery: Recovery) -> tuple[tuple[int, int], ...]:
+    """Return the windows that the status lists: the oldest and the newest ones."""
+    return (*recovery.windows[:1], *recovery.windows[1:][1 - RANGES_MAX :])

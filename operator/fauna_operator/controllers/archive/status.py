@@ -1,0 +1,177 @@
+"""The backup-related parts of a FaunaCluster's status, as pure functions of an observation.
+
+Invariants:
+- Recoverable and ArchiveHealthy are true only on the basis of a recent check of the store.
+- Recoverable times are shown only for the store and the cluster ID for which they were computed.
+  They outlast a missing report, together with the time of their check.
+
+Note: the status of a FaunaCluster has two writers. This controller writes only `status.backup` and
+`CONDITIONS`, by compare-and-set, and preserves everything else.
+"""
+
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+
+from fauna_operator.controllers.archive.base_backups import obstacle
+from fauna_operator.controllers.archive.model import Observation, listed_windows
+from fauna_operator.model.actions import Event
+from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES, Backup, Recovery
+from fauna_operator.model.conditions import ConditionState, conditions, find_condition
+from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.limits import truncated
+from fauna_operator.model.objects import Manifest, Object
+
+CONDITIONS = BACKUP_HEALTHY, ARCHIVE_HEALTHY, RECOVERABLE = (
+    "BackupHealthy",
+    "ArchiveHealthy",
+    "Recoverable",
+)
+CHECK_FIELDS = ("checkedTime", "firstRecoverableTime", "lastRecoverableTime", "recoverableRanges")
+STORE_FIELDS = (*CHECK_FIELDS, "checkedStore", "baseBackupAttempts", "lastBaseBackupTime")
+CAUSE_BYTES_MAX = 700  # leaves room in a condition's message for the next step
+HIBERNATED = "Unknown", "Hibernated", "the store is checked again after hibernation"
+
+
+def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> Manifest:
+    """Return the cluster's whole status. `attempted` means that the plan creates a base backup."""
+    before, states = observed.status, _condition_states(observed, now)
+    entries = before.get("conditions") or []
+    others = [entry for entry in entries if entry["type"] not in CONDITIONS]
+    positions = {entry["type"]: index for index, entry in enumerate(entries)}
+    merged = sorted(
+        [*others, *conditions(states, entries, observed.desired.generation, now)],
+        key=lambda entry: positions.get(entry["type"], len(positions)),
+    )
+    backup = {k: v for k, v in (before.get("backup") or {}).items() if k not in STORE_FIELDS}
+    backup |= _latest_backups(observed.backups)
+    if observed.needs_archiver:
+        backup |= _store_fields(observed, now, attempted=attempted)
+    changes = {"backup": backup, "conditions": merged}
+    return {**before, **{key: value for key, value in changes.items() if value or key in before}}
+
+
+def is_routine(before: Object, after: Object) -> bool:
+    """Return whether a change can wait, because only messages differ or times have advanced."""
+
+    def essentials(status: Object) -> object:
+        backup = dict(status.get("backup") or {})
+        ends = [each[end] for each in backup.get("recoverableRanges", ()) for end in ("from", "to")]
+        fields = {key: key in CHECK_FIELDS or value for key, value in backup.items()}
+        return fields, ends[:-1], [{**each, "message": ""} for each in status.get("conditions", ())]
+
+    old, new = (
+        (each.get("backup") or {}).get("lastRecoverableTime", "") for each in (before, after)
+    )
+    return essentials(before) == essentials(after) and old <= new
+
+
+def events_for_transition(before: Object, after: Object) -> Iterator[Event]:
+    """Yield an Event if the cluster has become recoverable, or is not for a new cause."""
+    old, new = find_condition(before, RECOVERABLE), find_condition(after, RECOVERABLE)
+    if new.get("reason") in (old.get("reason"), None, "NotChecked", "Hibernated"):
+        return
+    if new["status"] == "True":
+        yield Event(RECOVERABLE, new["message"])
+    else:
+        yield Event("NotRecoverable", f"{new['reason']}: {new['message']}", warning=True)
+
+
+def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Manifest:
+    fields = {key: value for key, value in observed.stored_summary.items() if key in STORE_FIELDS}
+    if observed.report is not None and (found := observed.report.recovery).checked_us:
+        fields = {key: value for key, value in fields.items() if key not in CHECK_FIELDS}
+        fields["checkedTime"] = iso(found.checked_us / 1e6)
+        if ranges := [{"from": _time(a), "to": _time(b)} for a, b in listed_windows(found)]:
+            fields["recoverableRanges"] = ranges
+            fields["firstRecoverableTime"] = ranges[0]["from"]
+            fields["lastRecoverableTime"] = ranges[-1]["to"]
+    if attempted:
+        fields["baseBackupAttempts"] = fields.get("baseBackupAttempts", 0) + 1
+        fields["lastBaseBackupTime"] = iso(now)
+    elif not observed.recovery(now).reason:
+        fields.pop("baseBackupAttempts", None)
+    return {**fields, "checkedStore": observed.store_hash} if fields else {}
+
+
+def _time(micros: int) -> str:
+    """Format a time without rounding it, so that a restore accepts it as a target."""
+    time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=micros)
+    return time.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+def _latest_backups(backups: Iterable[Backup]) -> dict[str, str]:
+    """Return the latest successful, failed and verified backups.
+
+    A field without a matching backup is omitted, so that the caller keeps its previous value.
+    """
+    summary: dict[str, str] = {}
+    by_time = sorted(backups, key=lambda backup: (backup.record.completed_at, backup.name))
+    for backup in by_time:
+        if backup.record.phase == COMPLETED:
+            summary["lastSuccessfulName"] = backup.name
+            summary["lastSuccessfulTime"] = backup.record.completed_at
+        elif backup.record.phase == FAILED:
+            summary["lastFailedName"] = backup.name
+            summary["lastFailedTime"] = backup.record.completed_at
+    verified = [backup.record.verified_at for backup in by_time if backup.record.verified_at]
+    return {**summary, "lastVerifiedTime": max(verified)} if verified else summary
+
+
+def _condition_states(observed: Observation, now: float) -> dict[str, ConditionState]:
+    states, recovery = {}, observed.recovery(now)
+    if observed.uses_backups:
+        states[BACKUP_HEALTHY] = _backup_health(observed, recovery)
+    if observed.needs_archiver:
+        states[RECOVERABLE] = _recoverable(observed, recovery, now)
+    if observed.archive_enabled:
+        states[ARCHIVE_HEALTHY] = _archive_health(observed, states[RECOVERABLE])
+    return states
+
+
+def _recoverable(observed: Observation, recovery: Recovery, now: float) -> ConditionState:
+    if observed.members_stopped:
+        return HIBERNATED
+    if not recovery.reason and observed.archive_enabled:
+        return "True", "Archiving", "the store holds a backup and the log up to the last minute"
+    if not recovery.reason:
+        return "True", "BackupAvailable", "the store holds the newest backup"
+    message = truncated(recovery.message, CAUSE_BYTES_MAX)
+    if recovery.needs_backup:
+        message += f"; {obstacle(observed, now) or 'the operator is taking a backup'}"
+    return "False", recovery.reason, message
+
+
+def _archive_health(observed: Observation, recoverable: ConditionState) -> ConditionState:
+    """Return ArchiveHealthy. An archive that cannot be replayed is not healthy."""
+    if recoverable[0] == "False" and (problem := observed.archiver_problem):
+        return "False", problem.reason, str(problem)
+    if recoverable[0] == "True":
+        return "True", "Archiving", "committed log entries are archived within a minute"
+    return recoverable
+
+
+def _backup_health(observed: Observation, recovery: Recovery) -> ConditionState:
+    """Return BackupHealthy: the outcome of the latest backup, unless the store contradicts it."""
+    if problem := observed.certificate_problem:
+        return "False", problem.reason, str(problem)
+    state = _latest_outcome(observed.backups)
+    if state[0] != "True" or not observed.needs_archiver:
+        return state
+    if observed.members_stopped:
+        return HIBERNATED
+    if recovery.reason == "NotChecked":
+        return "Unknown", recovery.reason, f"{state[2]}, but {recovery.message}"
+    is_contradicted = recovery.reason in ("NoBackup", "BackupDamaged", "StoreUnavailable")
+    return ("False", recovery.reason, recovery.message) if is_contradicted else state
+
+
+def _latest_outcome(backups: Iterable[Backup]) -> ConditionState:
+    ended = [backup for backup in backups if backup.record.phase in TERMINAL_PHASES]
+    if not ended:
+        return "Unknown", "NoBackup", "no backup has finished yet"
+    last = max(ended, key=lambda backup: (epoch(backup.record.completed_at), backup.name))
+    if last.record.phase == FAILED:
+        return "False", "LastBackupFailed", f"FaunaBackup {last.name} failed: {last.record.error}"
+    if not last.record.verified_at:
+        return "False", "NotVerified", f"FaunaBackup {last.name} was not verified"
+    return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"

@@ -1,0 +1,279 @@
+"""Tests of the conditions and times that come from the store, and of automatic base backups."""
+
+import itertools
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from fauna_operator.controllers.archive.base_backups import BACKOFF_S_MAX, HISTORY_MAX
+from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX, RANGES_MAX
+from fauna_operator.controllers.archive.status import CHECK_FIELDS, CONDITIONS
+from fauna_operator.errors import Unreachable
+from fauna_operator.model import names
+from fauna_operator.model.dates import epoch, iso
+from fauna_operator.runtime.change_tracker import ChangeTracker
+from support.k8s.fake_archiver import POD, ArchivedCluster
+from support.k8s.fake_jobs import CLUSTER, CLUSTER_ID, LABELS, NAMESPACE, STORAGE, backup
+
+START = 1_800_000_000
+ENABLED = {"enabled": True}
+OTHER_STORE = {"s3": {**STORAGE["s3"], "prefix": "other"}}
+NO_BACKUP = {"reason": "NoBackup", "message": "the store has no backup", "needs_backup": True}
+
+
+def windows(*ranges: tuple[float, float]) -> list[list[int]]:
+    """Convert ranges of seconds after `START` to the archiver's format."""
+    return [[round((START + end) * 1e6) for end in each] for each in ranges]
+
+
+def add_backup(
+    cluster: ArchivedCluster, name: str, at_s: float, *, base: bool = False, **status: Any
+) -> dict[str, Any]:
+    """Add a backup in the current store that completed `at_s` after `START`."""
+    times = dict.fromkeys(("startedAt", "completedAt", "verifiedAt"), iso(START + at_s))
+    snapshot = {} if "error" in status else {"snapshotTime": iso(START + at_s)}
+    record = {"clusterID": CLUSTER_ID, "storage": STORAGE, **times, **snapshot, **status}
+    labels = {**LABELS, names.COMPONENT: names.BASE_BACKUP} if base else {}
+    cluster.env.put(
+        {**backup(name), "metadata": {"name": name, "labels": labels}, "status": record}
+    )
+    return cluster.env.objects["FaunaBackup", name]
+
+
+def healthy() -> ArchivedCluster:
+    cluster = ArchivedCluster(archive=ENABLED)
+    add_backup(cluster, "first", -3600)
+    cluster.recovery = {"reason": "", "windows": windows((-3600, -1800), (-600.25, 0))}
+    cluster.reconcile()
+    assert list(CONDITIONS) == true_conditions(cluster)
+    return cluster
+
+
+def true_conditions(cluster: ArchivedCluster) -> list[str]:
+    return [kind for kind in CONDITIONS if cluster.condition(kind).get("status") == "True"]
+
+
+def named(cluster: ArchivedCluster, kind: str) -> list[str]:
+    return [name for each, name in cluster.env.objects if each == kind]
+
+
+def test_status_has_the_exact_ranges_of_the_store() -> None:
+    summary = healthy().status["backup"]
+
+    assert [
+        {"from": "2027-01-15T07:00:00.000000Z", "to": "2027-01-15T07:30:00.000000Z"},
+        {"from": "2027-01-15T07:49:59.750000Z", "to": "2027-01-15T08:00:00.000000Z"},
+    ] == summary["recoverableRanges"]
+    assert [START, START - 3600, START] == [epoch(summary[key]) for key in CHECK_FIELDS[:3]]
+
+
+def test_status_lists_the_oldest_range_and_the_newest_ones() -> None:
+    cluster = healthy()
+    cluster.recovery = {"reason": "", "windows": windows(*((at, at) for at in range(-50, 0)))}
+
+    cluster.reconcile()
+
+    starts = [epoch(each["from"]) - START for each in cluster.status["backup"]["recoverableRanges"]]
+    assert [-50, *range(1 - RANGES_MAX, 0)] == starts
+
+
+@pytest.mark.parametrize(
+    ("reason", "still_true"),
+    [
+        *((each, []) for each in ("NoBackup", "BackupDamaged", "StoreUnavailable", "NotChecked")),
+        *((each, ["BackupHealthy"]) for each in ("ArchiveGap", "ArchiveDamaged", "ArchiveLagging")),
+    ],
+)
+def test_conditions_give_the_cause(reason: str, still_true: list[str]) -> None:
+    cluster = healthy()
+    cluster.recovery = {"reason": reason, "message": "the cause"}
+
+    cluster.reconcile()
+    cluster.reconcile()
+
+    assert still_true == true_conditions(cluster)
+    for kind in set(CONDITIONS) - set(still_true):
+        assert reason == cluster.condition(kind)["reason"]
+        assert "the cause" in cluster.condition(kind)["message"]
+    assert "lastRecoverableTime" not in cluster.status["backup"]
+    events = [cluster.env.objects["Event", name]["reason"] for name in named(cluster, "Event")]
+    assert ["Recoverable", *["NotRecoverable"] * (reason != "NotChecked")] == events
+
+
+def pod_metadata(cluster: ArchivedCluster) -> dict[str, Any]:
+    metadata: dict[str, Any] = cluster.env.objects[POD]["metadata"]
+    return metadata
+
+
+DOUBTS: dict[str, Callable[[Any], object]] = {
+    "no response": lambda c: setattr(c, "recovery", None),
+    "no pod": lambda c: c.env.remove(*POD),
+    "unowned pod": lambda c: pod_metadata(c).pop("ownerReferences"),
+    "terminating pod": lambda c: pod_metadata(c).update(deletionTimestamp=iso(START)),
+    "another cluster ID": lambda c: c.identity.update(cluster_id="0" * 32),
+    "earlier incarnation": lambda c: c.status.update(incarnation=2),
+    "old check": lambda c: c.recovery.update(checked_us=int(START - CHECK_AGE_S_MAX - 1) * 10**6),
+    "restarted archiver": lambda c: c.recovery.update(checked_us=0, reason="StoreUnavailable"),
+    "hibernated": lambda c: c.status["conditions"].append({"type": "Hibernated", "status": "True"}),
+}
+
+
+@pytest.mark.parametrize("paused", [False, True])
+@pytest.mark.parametrize("doubt", DOUBTS)
+def test_doubtful_report_leaves_the_times_but_no_true_condition(doubt: str, paused: bool) -> None:
+    cluster = healthy()
+    cluster.spec["paused"] = paused
+    ranges = cluster.status["backup"]["recoverableRanges"]
+    DOUBTS[doubt](cluster)
+
+    cluster.reconcile()
+
+    assert [] == true_conditions(cluster)
+    assert ranges == cluster.status["backup"]["recoverableRanges"]
+
+
+@pytest.mark.parametrize("paused", [False, True])
+@pytest.mark.parametrize(
+    "storage", [OTHER_STORE, {**STORAGE, "encryption": {"secretName": "keys"}}, None]
+)
+def test_times_of_an_earlier_store_are_not_shown(storage: Any, paused: bool) -> None:
+    """The pod of the earlier store still responds."""
+    cluster = healthy()
+    cluster.spec.update(paused=paused, backup={"storage": storage, "archive": ENABLED})
+
+    for _ in range(2):
+        cluster.reconcile()
+        assert not {"Recoverable", "ArchiveHealthy"} & set(true_conditions(cluster))
+        assert not set(CHECK_FIELDS) & set(cluster.status["backup"])
+
+
+def test_failed_action_leaves_no_true_condition(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def patch(*_: Any, **__: Any) -> None:
+        raise Unreachable("an admission webhook is down")
+
+    cluster = healthy()
+    cluster.spec["backup"]["storage"] = OTHER_STORE
+    monkeypatch.setattr(cluster.env, "patch", patch)
+
+    with pytest.raises(Unreachable):
+        cluster.reconcile()
+
+    assert [] == true_conditions(cluster)
+
+
+@pytest.mark.parametrize(
+    ("mode", "is_checked"), [("ReadWriteOnce", False), ("ReadWriteMany", True)]
+)
+def test_only_a_shared_volume_is_checked(mode: str, is_checked: bool) -> None:
+    cluster, pvc = ArchivedCluster(), {"metadata": {"name": "nas"}, "spec": {"accessModes": [mode]}}
+    cluster.env.put({"kind": "PersistentVolumeClaim", **pvc})
+    cluster.spec["backup"]["storage"] = {"pvc": {"claimName": "nas"}}
+
+    cluster.reconcile()
+
+    assert is_checked == bool(named(cluster, "Deployment"))
+    assert is_checked == bool(cluster.condition("Recoverable"))
+
+
+def test_advancing_time_is_written_once_a_minute_and_wakes_no_controller() -> None:
+    cluster, changes = healthy(), ChangeTracker()
+    metadata = cluster.env.objects[names.KIND, CLUSTER]["metadata"]
+    ref, key = (names.KIND, NAMESPACE, CLUSTER), (NAMESPACE, CLUSTER)
+    changes.record(ref, metadata["resourceVersion"], key)
+    cluster.restart_operator(changes=changes)
+    cluster.env.log.clear()
+
+    for at_s in range(10, 190, 10):
+        cluster.env.now = START + at_s
+        cluster.recovery = {"reason": "", "windows": windows((-3600, at_s))}
+        cluster.reconcile()
+        assert not changes.record(ref, metadata["resourceVersion"], key)
+    assert 3 == cluster.env.log.count(f"status {CLUSTER}")
+
+    cluster.recovery = {"reason": "", "windows": windows((-3600, 100))}
+    cluster.reconcile()
+    assert START + 100 == epoch(cluster.status["backup"]["lastRecoverableTime"])
+
+
+@pytest.mark.parametrize("feature", ["archive", "autoRestore", ""])
+def test_one_backup_is_taken_unless_storage_alone_is_configured(feature: str) -> None:
+    cluster = ArchivedCluster(**({feature: ENABLED} if feature else {}))
+    cluster.recovery = NO_BACKUP
+
+    for _ in range(3):
+        cluster.reconcile()
+        cluster.env.now += 600
+
+    assert bool(feature) == len(named(cluster, "FaunaBackup"))
+    assert "NoBackup" == cluster.condition("Recoverable")["reason"]
+
+
+OBSTACLES: dict[str, Callable[[ArchivedCluster], object]] = {
+    "running backup": lambda c: add_backup(c, "nightly", -5, completedAt=""),
+    "backup after the check": lambda c: add_backup(c, "nightly", 1),
+    "paused": lambda c: c.spec.update(paused=True),
+    "hibernating": lambda c: c.spec.update(hibernated=True),
+    "unavailable": lambda c: c.status["conditions"][0].update(status="False"),
+    "restoring": lambda c: c.status.update(recovery={"restore": "back"}),
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_no_backup_is_started_at_the_wrong_moment(obstacle: str) -> None:
+    cluster = ArchivedCluster(archive=ENABLED)
+    cluster.recovery = NO_BACKUP
+    OBSTACLES[obstacle](cluster)
+
+    cluster.reconcile()
+
+    assert set(named(cluster, "FaunaBackup")) <= {"nightly"}
+
+
+@pytest.mark.parametrize("outcome", ["failed", "completed in vain", "deleted"])
+def test_attempts_back_off_across_restarts_and_leave_few_objects(outcome: str) -> None:
+    cluster, starts = ArchivedCluster(archive=ENABLED), []
+    cluster.recovery = NO_BACKUP
+    delays = [30, 60, 120, 240, 480, 960, 1920, BACKOFF_S_MAX, BACKOFF_S_MAX]
+
+    for at_s in itertools.accumulate(delays, initial=0):
+        for cluster.env.now in (START + max(0, at_s - 1), START + at_s):
+            cluster.restart_operator()
+            cluster.reconcile()
+            for name in named(cluster, "FaunaBackup"):
+                if "status" not in cluster.env.objects["FaunaBackup", name]:
+                    starts.append(cluster.env.now)
+                    error = {"error": "full"} if outcome == "failed" else {}
+                    add_backup(cluster, name, cluster.env.now - START, base=True, **error)
+                if outcome == "deleted":
+                    cluster.env.remove("FaunaBackup", name)
+    cluster.reconcile()
+
+    assert delays == [later - earlier for earlier, later in itertools.pairwise(starts)]
+    assert len(named(cluster, "FaunaBackup")) <= HISTORY_MAX
+    cluster.recovery = {"reason": "", "windows": windows((0, 1))}
+    cluster.reconcile()
+    assert "baseBackupAttempts" not in cluster.status["backup"]
+
+
+def test_only_base_backups_that_nothing_needs_are_deleted() -> None:
+    cluster = ArchivedCluster(archive=ENABLED)
+    newest = [f"new-{number}" for number in range(HISTORY_MAX)]
+    for name in newest:
+        add_backup(cluster, name, -100, base=True)
+    add_backup(cluster, "in-a-range", -9000, base=True)
+    add_backup(cluster, "manual", -5000)
+    add_backup(cluster, "retained", -5000, base=True)["spec"]["deletionPolicy"] = "Retain"
+    add_backup(cluster, "earlier-cluster", -5000, base=True, clusterID="0" * 32)
+    add_backup(cluster, "earlier-store", -5000, base=True, storage=OTHER_STORE)
+    kept = named(cluster, "FaunaBackup")
+    add_backup(cluster, "unusable", -5000, base=True)
+    add_backup(cluster, "unfinished", -50, base=True, storage=OTHER_STORE, completedAt="")
+
+    cluster.recovery = {"reason": "StoreUnavailable"}
+    cluster.reconcile()
+    assert [*kept, "unusable", "unfinished"] == named(cluster, "FaunaBackup")
+
+    cluster.recovery = {"reason": "", "windows": windows((-9000, -8000), (-100, 0))}
+    cluster.reconcile()
+    assert kept == named(cluster, "FaunaBackup")
