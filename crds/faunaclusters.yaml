@@ -1196,6 +1196,13 @@ spec:
                           type: integer
                           format: int64
                           minimum: 1
+                        acceptDataLoss:
+                          description: >-
+                            Restore the latest recoverable point even if the store shows later
+                            writes that cannot be restored, as after a gap or damage in the archive.
+                            It never allows an earlier cluster of the same name to be selected.
+                          type: boolean
+                          default: false
                         timeout:
                           description: The time limit of the Job that restores the backup.
                           type: string

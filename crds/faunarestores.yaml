@@ -512,7 +512,8 @@ spec:
                                         has no room for the log and snapshots
                 confirm:
                   description: >-
-                    The confirmation that an in-place restore requires, unless it is a dry run.
+                    The consent to lose data. An in-place restore requires it, unless it is a dry
+                    run.
                   type: object
                   default: {}
                   properties:
@@ -526,7 +527,10 @@ spec:
                       pattern: '^[-A-Za-z0-9]*$'
                     acceptDataLoss:
                       description: >-
-                        Must be true, to acknowledge that writes after the restore point are lost.
+                        Acknowledges that writes after the restore point are lost. An in-place
+                        restore always requires it. A restore of `latest` into a new cluster
+                        requires it only if it would leave out known writes. It never allows an
+                        earlier cluster of the same name to be selected.
                       type: boolean
                       default: false
                 timeout:

@@ -36,6 +36,7 @@ class RestoreQuery(NamedTuple):
     target: Target = Target()
     replays: bool = True  # if False, an empty target means the backup alone
     preferred_cluster: str = ""
+    allow_data_loss: bool = False  # whether the latest point may leave out known writes
 
 
 class RestorePoint(NamedTuple):

@@ -239,6 +239,7 @@ class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
     manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
     target_time: str = ""
     target_index: int | None = None
+    accept_data_loss: bool = False
     timeout: str = "12h"
 
     @property

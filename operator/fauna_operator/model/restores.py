@@ -85,7 +85,7 @@ class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Confirm(msgspec.Struct, frozen=True, rename="camel"):
-    """The confirmation that is required before an existing cluster's data is replaced."""
+    """The consent to replace an existing cluster's data, or to leave out known writes."""
 
     cluster_uid: str = msgspec.field(name="clusterUID", default="")
     accept_data_loss: bool = False
@@ -178,6 +178,14 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def from_survivor(self) -> bool:
         """Return whether the source is a surviving member rather than a backup."""
         return self.spec.source.surviving_member is not None
+
+    @property
+    def accepts_data_loss(self) -> bool:
+        """Return whether "latest" may leave out known writes.
+
+        An in-place restore is either confirmed or a dry run, which reports the loss.
+        """
+        return self.spec.confirm.accept_data_loss or self.spec.target.in_place is not None
 
     @property
     def target_index(self) -> int | None:

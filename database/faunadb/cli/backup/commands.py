@@ -226,6 +226,12 @@ def verify(**options: Any) -> None:
     "as possible.",
 )
 @click.option(
+    "--allow-data-loss",
+    is_flag=True,
+    help="Restore the latest recoverable point even if the store shows later writes that cannot "
+    "be restored. It never allows an earlier cluster or incarnation to be selected.",
+)
+@click.option(
     "--dry-run",
     is_flag=True,
     help="Print the point that would be restored, without writing anything.",

@@ -156,6 +156,7 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
         target=options["target"],
         replays=not options["backup_id"] or options["target_time"] == LATEST,
         preferred_cluster=options["prefer_cluster"],
+        allow_data_loss=options["allow_data_loss"],
     )
 
 

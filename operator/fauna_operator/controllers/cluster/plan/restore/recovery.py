@@ -416,6 +416,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         min_timestamp_micros=0,
         timeout=restore.timeout,
         owner=None,
+        allow_data_loss=restore.accept_data_loss,
     )
     job, action = _ensure_job(view, job_spec)
     if action is not None:
