@@ -10,8 +10,7 @@ incarnation has its own folder (see `archive_format.py`).
 
 Invariants:
 - Each segment is durable before the next is written.
-- An unavailable store pauses reading, and no buffered entry is dropped. Only a failure to read the
-  store at startup ends the process.
+- An unavailable store pauses reading, and no buffered entry is dropped.
 
 Note: a gap is recorded only after every known member has responded, or after waiting a minute for
 the others. An unreachable member may still have the entries.
@@ -148,6 +147,7 @@ class Archiver:
         self._entries: list[Entry] = []  # read but not yet archived
         self._bytes = 0
         self._oldest_s = 0.0
+        self._has_listed = False
         self._lag = Lag(time.monotonic())
         self._gap_since_s = time.monotonic()  # when the suspected gap was first observed
         self._suspected_gap: Range | None = None
@@ -166,12 +166,13 @@ class Archiver:
         return self._incarnation is not None and self.status().lag_s <= READY_LAG_S
 
     async def run(self) -> None:
-        """Archive until cancelled. Raises `StoreFailed` if the initial listing fails."""
-        newest = await asyncio.to_thread(self._newest_incarnation)
-        if newest is not None:
-            await self._switch_incarnation(newest)
+        """Archive until cancelled."""
         while True:
             try:
+                if not self._has_listed:
+                    if newest := await asyncio.to_thread(self._newest_incarnation):
+                        await self._switch_incarnation(newest)
+                    self._has_listed = True
                 await self._poll()
                 self.has_connected.set()
                 self._set_problem("")
@@ -179,6 +180,17 @@ class Archiver:
                 self._status.failures += 1
                 self._set_problem(str(problem))
             await asyncio.sleep(self._limits.poll_s)
+
+    async def follow_incarnation(self) -> None:
+        """Keep the status's incarnation current until cancelled. Replaces `run`."""
+        while True:
+            try:
+                newest = _newest_reported(await self._source.survey())
+                self._status.incarnation, self._status.incarnation_salt = newest
+                self._set_problem("")
+            except (MemberFailed, OSError) as problem:
+                self._set_problem(str(problem))
+            await asyncio.sleep(self._limits.every_s)
 
     async def finish(self) -> None:
         """Write any buffered entries. Raises `StoreFailed`."""

@@ -21,7 +21,7 @@ the selected manifest again.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from typing import NamedTuple
@@ -67,6 +67,7 @@ class Backup(msgspec.Struct, frozen=True):
     limit: str  # why later archived entries are out of reach; "" if there are none
     refusal: str = ""  # why a segment at the end of the window failed authentication
     key_id: str = ""  # the encryption key, if the backup was listed from its summary
+    is_cut_by_damage: bool = False  # `limit` is a damaged segment, not a missing one
 
     @property
     def created_us(self) -> int:
@@ -108,6 +109,7 @@ class UnusableBackup(NamedTuple):
     backup_id: str
     problem: str
     is_refused: bool = False  # its manifest failed authentication
+    is_incomplete: bool = False  # it has no manifest
 
 
 class Catalog(NamedTuple):
@@ -138,8 +140,13 @@ class _Found(NamedTuple):
 
 def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
     """List a store, or only one cluster ID in it without its copies. Raises `StoreFailed`."""
+    return catalog_of(objects, objects.list(cluster_id))
+
+
+def catalog_of(objects: ObjectStore, listed: Iterable[tuple[str, int]]) -> Catalog:
+    """Return the catalog of the listed keys and sizes. Raises `StoreFailed`."""
     sizes: dict[str, dict[str, int]] = defaultdict(dict)
-    for key, size_bytes in objects.list(cluster_id):
+    for key, size_bytes in listed:
         copied = _COPY_OBJECT.fullmatch(key)
         subfolder, inner_key = copied.groups() if copied else ("", key)
         sizes[subfolder][inner_key] = size_bytes
@@ -192,7 +199,8 @@ def _read_backup(
     try:
         found = _manifest_or_summary(objects, ids) if f"{folder}/{MANIFEST}" in sizes else None
         if found is None:
-            return UnusableBackup(*ids, "incomplete: it is in progress or was interrupted")
+            problem = "incomplete: it is in progress or was interrupted"
+            return UnusableBackup(*ids, problem, is_incomplete=True)
         parse_time(found.manifest.created)
     except Refused as error:
         return UnusableBackup(*ids, f"refused: {error.detail}", is_refused=True)
@@ -307,7 +315,9 @@ def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTi
         # which belongs to an earlier timeline.
         from_us = max(from_us, parse_time(manifest.created))
     refusal = next((reader.refusals[each] for each in path if each in reader.refusals), "")
-    return Backup(manifest, from_us, max(from_us, last_ts), last_index, last_ts, limit, refusal)
+    is_cut = len(path) < len(covering) or listing.damaged_at(last_index + 1) is not None
+    window = from_us, max(from_us, last_ts)
+    return Backup(manifest, *window, last_index, last_ts, limit, refusal, is_cut_by_damage=is_cut)
 
 
 def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:

@@ -3,6 +3,10 @@
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
+
+from faunadb.backup.archiver import READY_LAG_S, ArchiveStatus
+from faunadb.backup.catalog import Catalog, Timeline
 
 Reason = Literal[
     "",
@@ -25,3 +29,65 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     message: str = "the object store has not been checked yet"
     needs_backup: bool = False  # a new backup would make the promised point recoverable
     stored_bytes: int = 0  # the size of all objects of the cluster ID
+
+
+def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recovery:
+    """Return what the catalog of one cluster ID can restore.
+
+    `status` must be older than the catalog, so that everything it counts as archived was listed
+    unless it was removed. Its incarnation is 0 if no member has responded yet.
+    """
+    # Without keys, the catalog lists encrypted backups, but a restore cannot read them.
+    for backup in [each for one in catalog.timelines for each in one.backups if each.key_id]:
+        problem = f"encrypted with key {backup.key_id}, but no key is configured"
+        catalog = catalog.without(backup.manifest, problem)
+    timelines = [each for each in catalog.timelines if each.folder == status.cluster_id]
+    number = status.incarnation or max((each.incarnation.number for each in timelines), default=0)
+    current = [
+        each
+        for each in timelines
+        if each.incarnation.number == number
+        and status.incarnation_salt in ("", each.incarnation.salt)
+    ]
+    if not current or not current[-1].backups:
+        reason, message = _without_backup(catalog, number)
+    elif archives:
+        reason, message = _archive_fault(current[-1], status.archived_index)
+    else:
+        reason, message = "", ""
+    windows = tuple(sorted(window for each in timelines for window in each.windows()))
+    return Recovery(windows=windows, reason=reason, message=message, needs_backup=bool(reason))
+
+
+def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:
+    """Add the segments that were archived, without a gap, after `recovery` was assessed."""
+    if recovery.reason:
+        return recovery
+    if recovery.windows:
+        *earlier, (first_us, last_us) = recovery.windows
+        windows = (*earlier, (first_us, max(last_us, status.archived_ts)))
+        recovery = replace(recovery, windows=windows)
+    if status.lag_s <= READY_LAG_S:
+        return recovery
+    cause = status.problem or "check the archiver's log"
+    message = f"the archive is more than {READY_LAG_S:g} s behind: {cause}"
+    return replace(recovery, reason="ArchiveLagging", message=message)
+
+
+def _without_backup(catalog: Catalog, incarnation: int) -> tuple[Reason, str]:
+    missing = f"incarnation {incarnation} has no usable backup in the object store"
+    for each in reversed(catalog.unusable):
+        if not each.is_incomplete:
+            return "BackupDamaged", f"{missing}: backup {each.backup_id} is {each.problem}"
+    return "NoBackup", f"{missing}; take a backup"
+
+
+def _archive_fault(timeline: Timeline, archived_index: int) -> tuple[Reason, str]:
+    """Return why no backup reaches the end of the archive, or empty strings if one does."""
+    best = max(timeline.backups, key=lambda each: (each.last_index, each.manifest.index))
+    if best.is_cut_by_damage or best.refusal:
+        return "ArchiveDamaged", f"{best.refusal or best.limit}; take a backup"
+    if best.limit or best.last_index < archived_index:
+        missing = f"the entries after {best.last_index} are missing in the archive"
+        return "ArchiveGap", f"{best.limit or missing}; take a backup"
+    return "", ""

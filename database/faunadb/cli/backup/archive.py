@@ -2,7 +2,7 @@
 
 It also applies archive retention and serves three endpoints:
 
-    GET /readyz   200 while the archive lags by at most 60 s
+    GET /readyz   200 while the archive lags by at most 60 s, and always with --check-only
     GET /status   archived_index, archived_ts, commit, lag_s, gaps, problem, recovery
     GET /metrics  the same facts for Prometheus
 
@@ -25,8 +25,8 @@ from faunadb.backup.archiver import ArchiveLimits, Archiver
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
+from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
-from faunadb.backup.monitor.recovery import Recovery
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
@@ -57,7 +57,7 @@ def run_archive(options: dict[str, Any]) -> None:
         # exiting here would wrap SystemExit in an exception group
         failure = primary_exception(group)
     if failure is not None:
-        fail(IO_ERROR, "store" if isinstance(failure, StoreFailed) else "io", str(failure))
+        fail(IO_ERROR, "io", str(failure))
 
 
 async def _archive(
@@ -73,17 +73,22 @@ async def _archive(
     async with LogSource(members, tls_dir, options["cluster_id"]) as source:
         salt = os.urandom(16) if options["encryption_key_dir"] else b""
         archive = Archiver(options["cluster_id"], objects, source, limits, logger.event, salt=salt)
-        listener = HttpListener(_status_application(archive), HttpLimits())
+        checker = StoreChecker(objects, archive.status, archives=not options["check_only"])
+        listener = HttpListener(_status_application(archive, checker), HttpLimits())
         port = await listener.start(listen.host, listen.port)
         logger.event("status_server_started", address=(listen.host, port))
         try:
             async with asyncio.TaskGroup() as group:
-                archive_task = group.create_task(archive.run())
+                archive_task = group.create_task(
+                    archive.run() if checker.archives else archive.follow_incarnation()
+                )
+                check_task = group.create_task(checker.run())
                 retention_task = group.create_task(
                     _apply_retention(archive, objects, options["cluster_id"], logger)
                 )
                 await stopped.wait()
                 archive_task.cancel()
+                check_task.cancel()
                 retention_task.cancel()
         finally:
             await listener.close()
@@ -111,20 +116,23 @@ async def _apply_retention(
     await trim_periodically(objects, cluster_id, logger.event)
 
 
-def _status_application(archive: Archiver) -> web.Application:
+def _status_application(archive: Archiver, checker: StoreChecker) -> web.Application:
     async def ready(_: web.Request) -> web.Response:
         status = archive.status()
-        text = "ready" if archive.is_ready else status.problem or f"{status.lag_s} s behind"
-        return web.Response(status=200 if archive.is_ready else 503, text=f"{text}\n")
+        is_ready = archive.is_ready or not checker.archives
+        text = "ready" if is_ready else status.problem or f"{status.lag_s} s behind"
+        return web.Response(status=200 if is_ready else 503, text=f"{text}\n")
 
     async def status(_: web.Request) -> web.Response:
         body = msgspec.json.encode(
-            {**msgspec.to_builtins(archive.status()), "recovery": Recovery()}
+            {**msgspec.to_builtins(archive.status()), "recovery": checker.recovery()}
         )
         return web.Response(body=body, content_type="application/json")
 
     async def metrics(_: web.Request) -> web.Response:
-        body = render_archiver_metrics(archive.status(), Recovery())
+        body = render_archiver_metrics(
+            archive.status() if checker.archives else None, checker.recovery()
+        )
         return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
     app = web.Application()

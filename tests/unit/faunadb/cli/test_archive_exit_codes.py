@@ -1,6 +1,7 @@
 """Tests of how `faunadb archive` exits when it cannot start."""
 
 import json
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -8,13 +9,13 @@ from pathlib import Path
 from faunadb.server.process.exit_codes import IO_ERROR
 
 
-def test_unreadable_store_exits_with_io_error(tmp_path: Path) -> None:
+def test_occupied_port_exits_with_io_error(tmp_path: Path) -> None:
     """The error is logged as one line of JSON, without an exception group's traceback."""
-    (tmp_path / "store").write_text("no folder")
+    occupied = socket.create_server(("127.0.0.1", 0))
     arguments = [
         *("archive", "--members", "127.0.0.1:1", "--cluster-id", "ab" * 16),
         *("--tls-dir", str(tmp_path), "--store", f"file://{tmp_path}/store"),
-        *("--listen", "127.0.0.1:0"),
+        *("--listen", f"127.0.0.1:{occupied.getsockname()[1]}"),
     ]
 
     process = subprocess.run(
@@ -25,6 +26,7 @@ def test_unreadable_store_exits_with_io_error(tmp_path: Path) -> None:
         check=False,
     )
 
+    occupied.close()
     last = json.loads(process.stderr.rstrip().rpartition("\n")[2])
-    assert (IO_ERROR, "store") == (process.returncode, last["reason"])
+    assert (IO_ERROR, "io") == (process.returncode, last["reason"])
     assert "Traceback" not in process.stderr

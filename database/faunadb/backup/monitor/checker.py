@@ -1,0 +1,125 @@
+"""The archiver's periodic check of its object store.
+
+A check lists the cluster's objects, reads a limited number of segments, and builds the catalog that
+a restore would use. Between checks, the last window follows the segments that the archiver writes.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment, parse_listing
+from faunadb.backup.archiver import ArchiveStatus
+from faunadb.backup.catalog import catalog_of
+from faunadb.backup.encryption import Refused
+from faunadb.backup.manifest import DAMAGED, MIB
+from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
+from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
+from faunadb.errors import Corrupt
+
+INTERVAL_S = 30.0
+REPAIR_INTERVAL_S = 5.0  # while the promised point is not recoverable
+PAUSE_FACTOR = 10  # a pause is at least this many times as long as the last successful check
+POLL_S = 0.5
+# The segments and bytes that one check reads for the first time, and that it reads again.
+FIRST_READS_MAX, REPEATED_READS_MAX = (200, 64 * MIB), (16, MIB)
+
+
+class StoreChecker:
+    """Reports what a store can restore. Start `run` as a task, and call `recovery` at any time."""
+
+    def __init__(
+        self, objects: ObjectStore, status: Callable[[], ArchiveStatus], *, archives: bool
+    ) -> None:
+        self._objects, self._status, self.archives = objects, status, archives
+        self._recovery = Recovery()
+        self._checked_stretch: object = None
+        self._read_sizes: dict[str, int] = {}  # by segment key, least recently read first
+        self._refused: set[str] = set()  # segments that the configured keys cannot read
+
+    def recovery(self) -> Recovery:
+        """Return the result of the last check, with the archiver's progress since then."""
+        status = self._status()
+        if self._recovery.reason or not self.archives:
+            return self._recovery
+        if _stretch(status) != self._checked_stretch:
+            return replace(self._recovery, reason="NotChecked", message=Recovery().message)
+        return with_progress(self._recovery, status)
+
+    async def run(self) -> None:
+        """Check the store until cancelled. A gap or a new incarnation ends the pause early."""
+        while True:
+            began_s = time.monotonic()
+            await self.check()
+            ended_s, reason = time.monotonic(), self._recovery.reason
+            pause_s = REPAIR_INTERVAL_S if reason else INTERVAL_S
+            if reason != "StoreUnavailable":
+                pause_s = max(pause_s, PAUSE_FACTOR * (ended_s - began_s))
+            while time.monotonic() < ended_s + pause_s:
+                await asyncio.sleep(POLL_S)
+                if _stretch(self._status()) != self._checked_stretch:
+                    break
+
+    async def check(self) -> None:
+        """Check the store once. If it is unavailable, keep the windows of the last check."""
+        status = replace(self._status())
+        stretch = _stretch(status)
+        try:
+            self._recovery = await asyncio.to_thread(self._assess, status)
+        except StoreFailed as error:
+            self._recovery = replace(
+                self._recovery, reason="StoreUnavailable", message=str(error), needs_backup=False
+            )
+        self._checked_stretch = stretch
+
+    def _assess(self, status: ArchiveStatus) -> Recovery:
+        checked_us = time.time_ns() // 1000
+        sizes = dict(self._objects.list(status.cluster_id))
+        sizes |= {key + DAMAGED: 0 for key in self._find_damage(sizes)}
+        found = assess(catalog_of(self._objects, sizes.items()), status, archives=self.archives)
+        return replace(found, checked_us=checked_us, stored_bytes=sum(sizes.values()))
+
+    def _find_damage(self, sizes: dict[str, int]) -> set[str]:
+        """Read some segments, and return the keys of the unusable ones that had no record."""
+        listing = parse_listing(sizes)
+        segments = {each.key: each for each in listing.segments if each.key not in listing.damaged}
+        read = self._read_sizes
+        resized = [key for key in read if key in segments and read[key] != sizes[key]]
+        unread = [key for key in reversed(segments) if key not in read]
+        self._read_sizes = read = {key: read[key] for key in read if key in segments}
+        self._refused &= segments.keys()
+        damaged: set[str] = set()
+        queues = (([*read], REPEATED_READS_MAX), (resized + unread, FIRST_READS_MAX))
+        for keys, (count_max, bytes_max) in queues:
+            read_bytes = 0
+            for key in keys[:count_max]:
+                if self._is_damaged(segments[key]):
+                    damaged.add(key)
+                read.pop(key, None)
+                read[key] = sizes[key]
+                read_bytes += sizes[key]
+                if read_bytes >= bytes_max:
+                    break
+        return damaged | self._refused
+
+    def _is_damaged(self, segment: Segment) -> bool:
+        """Read a segment. Record its damage in the store, unless another key could read it."""
+        try:
+            decode_segment(segment, self._objects.get(segment.key, SEGMENT_BYTES_MAX))
+        except ObjectMissing:
+            return False  # retention deleted it after the listing
+        except Refused:
+            self._refused.add(segment.key)
+            return True
+        except Corrupt as error:
+            record_damage(self._objects, segment.key, error.detail)
+            return True
+        self._refused.discard(segment.key)
+        return False
+
+
+def _stretch(status: ArchiveStatus) -> object:
+    """Return a value that changes whenever the archiver starts a new run of consecutive entries."""
+    return status.incarnation, status.incarnation_salt, len(status.gaps), status.archived_index > 0

@@ -1,0 +1,100 @@
+"""Tests that the archiver's check of its store notices damage, and its repair by a backup."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from faunadb.backup.archiver import ArchiveStatus
+from faunadb.backup.catalog import read_catalog
+from faunadb.backup.encrypted_store import EncryptedStore
+from faunadb.backup.monitor.checker import StoreChecker
+from faunadb.backup.monitor.recovery import Recovery
+from faunadb.backup.object_store import FolderObjectStore, record_damage
+from support.backup import CLUSTER_ID
+from support.backup.history import History, minute
+
+
+class Archive:
+    """A store with one backup and three segments, and its checker."""
+
+    def __init__(self, root: Path, key_dir: Path | None = None) -> None:
+        self.objects = EncryptedStore(FolderObjectStore(root), key_dir)
+        self.history = history = History(self.objects)
+        self.keys = {"part": history.write(1).backup("b1", 1.5)}
+        self.keys["manifest"] = f"{CLUSTER_ID}/b1/manifest.json"
+        history.write(2, 3, 4).archive(1, 3)
+        self.keys |= {"middle": history.archive(4, 4), "last": history.archive(5, 5)}
+        self.status = ArchiveStatus(cluster_id=CLUSTER_ID, incarnation=1, archived_index=5)
+        self.checker = StoreChecker(self.objects, lambda: self.status, archives=True)
+
+    def check(self) -> Recovery:
+        asyncio.run(self.checker.check())
+        return self.checker.recovery()
+
+
+@pytest.mark.parametrize(
+    ("name", "damage"),
+    [
+        (name, damage)
+        for name in ("part", "manifest", "middle", "last")
+        for damage in ("removed", "truncated", "flipped", "recorded")
+        if (name, damage) != ("part", "flipped")  # only a verification reads the parts
+    ],
+)
+def test_damage_needs_a_backup_until_one_is_taken(tmp_path: Path, name: str, damage: str) -> None:
+    archive = Archive(tmp_path)
+    assert ((minute(1), minute(4)),) == archive.check().windows
+    path = tmp_path / archive.keys[name]
+    data = path.read_bytes()
+    if damage == "removed":
+        path.unlink()
+    elif damage == "recorded":
+        record_damage(archive.objects, archive.keys[name], "a test")
+    else:
+        path.write_bytes(data[:-1] + (bytes([data[-1] ^ 1]) if damage == "flipped" else b""))
+    found = archive.check()
+
+    if name in ("middle", "last"):
+        assert ("ArchiveGap" if damage == "removed" else "ArchiveDamaged") == found.reason
+    else:
+        is_absent = (name, damage) == ("manifest", "removed")
+        assert ("NoBackup" if is_absent else "BackupDamaged") == found.reason
+    assert found.needs_backup
+    assert read_catalog(archive.objects).timelines[0].windows() == [*found.windows]
+    archive.history.backup("b2", 4.5)
+    assert ("", False) == (archive.check().reason, archive.check().needs_backup)
+
+
+def test_last_time_and_lag_follow_the_archiver_between_checks(tmp_path: Path) -> None:
+    archive = Archive(tmp_path)
+    archive.check()
+    archive.status.archived_ts, archive.status.lag_s = minute(5), 61.0
+
+    assert ((minute(1), minute(5)),) == archive.checker.recovery().windows
+    assert "ArchiveLagging" == archive.checker.recovery().reason
+
+
+def test_new_incarnation_and_emptied_store_need_a_backup(tmp_path: Path) -> None:
+    archive = Archive(tmp_path)
+    archive.status.incarnation = 2
+    assert "NoBackup" == archive.check().reason
+    archive.status.incarnation = 1
+    for key, _ in [*archive.objects.list("")]:
+        archive.objects.delete(key)
+    assert ("NoBackup", ()) == (archive.check().reason, archive.check().windows)
+
+
+def test_wrong_or_missing_key_is_reported_but_not_recorded(tmp_path: Path) -> None:
+    key = tmp_path / "current"
+    key.write_text("11" * 32)
+    archive = Archive(tmp_path / "store", tmp_path)
+    key.write_text("22" * 32)
+    assert "BackupDamaged" == archive.check().reason
+    key.unlink()
+    assert "StoreUnavailable" == archive.check().reason
+    key.write_text("11" * 32)
+    assert "" == archive.check().reason
+    keyless = EncryptedStore(FolderObjectStore(tmp_path / "store"), None)
+    archive.checker = StoreChecker(keyless, lambda: archive.status, archives=False)
+    assert ("BackupDamaged", ()) == (archive.check().reason, archive.check().windows)
