@@ -174,7 +174,8 @@ def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: b
 @click.option(
     "--accept-data-loss",
     is_flag=True,
-    help="Confirm an in-place restore, which discards all writes after the restore point.",
+    help="Confirm an in-place restore, which discards all writes after the restore point. With "
+    "--to, allow the latest point to leave out writes that cannot be restored.",
 )
 @click.option(
     "--no-safety-backup",
@@ -213,6 +214,8 @@ def restore(kubectl: Kubectl, /, *, in_place: str, to: str, no_wait: bool, **opt
     if to:
         spec = _new_cluster_spec(kubectl, given, source, options)
         manifest = manifests.restore_to_new(_timestamped_name(to), source_spec, to, spec)
+        if options["accept_data_loss"]:
+            manifest["spec"]["confirm"] = {"acceptDataLoss": True}
     else:
         manifest = manifests.restore_in_place(
             _timestamped_name(in_place),

@@ -23,6 +23,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -108,6 +109,9 @@ class UnusableBackup(NamedTuple):
     folder: str  # as `Timeline.folder`
     backup_id: str
     problem: str
+    last_ts: int = 0  # its last transaction; 0 if the manifest is missing or unreadable
+    has_unread_manifest: bool = False  # a manifest exists, but cannot be used
+    claimed_cluster: str = ""  # the unauthenticated name in a refused manifest
     is_refused: bool = False  # its manifest failed authentication
     is_incomplete: bool = False  # it has no manifest
 
@@ -125,7 +129,8 @@ class Catalog(NamedTuple):
         for timeline in self.timelines:
             kept = tuple(each for each in timeline.backups if each.manifest is not manifest)
             if len(kept) < len(timeline.backups):
-                unusable.append(UnusableBackup(timeline.folder, manifest.backup_id, problem))
+                ids = timeline.folder, manifest.backup_id
+                unusable.append(UnusableBackup(*ids, problem, manifest.last_ts))
             timelines.append(msgspec.structs.replace(timeline, backups=kept))
         return self._replace(timelines=tuple(timelines), unusable=tuple(unusable))
 
@@ -195,7 +200,7 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
 def _read_backup(
     objects: ObjectStore, sizes: Mapping[str, int], ids: tuple[str, str]
 ) -> _Found | UnusableBackup:
-    folder = backup_folder(*ids)
+    folder, unread = backup_folder(*ids), partial(UnusableBackup, *ids, has_unread_manifest=True)
     try:
         found = _manifest_or_summary(objects, ids) if f"{folder}/{MANIFEST}" in sizes else None
         if found is None:
@@ -203,14 +208,18 @@ def _read_backup(
             return UnusableBackup(*ids, problem, is_incomplete=True)
         parse_time(found.manifest.created)
     except Refused as error:
-        return UnusableBackup(*ids, f"refused: {error.detail}", is_refused=True)
+        name = ""
+        with suppress(Corrupt):
+            name = decode_backup_manifest(error.summary, *ids).cluster
+        return unread(f"refused: {error.detail}", claimed_cluster=name, is_refused=True)
     except UnsupportedFormat as error:
-        return UnusableBackup(*ids, f"unsupported: {error.detail}")
+        return unread(f"unsupported: {error.detail}")
     except (Corrupt, ValueError) as error:
         detail = error.detail if isinstance(error, Corrupt) else str(error)
-        return UnusableBackup(*ids, f"damaged: {detail}")
+        return unread(f"damaged: {detail}")
     problem = next(_damaged_objects(found.manifest, sizes), "")
-    return found._replace(damage=UnusableBackup(*ids, f"damaged: {problem}") if problem else None)
+    damage = UnusableBackup(*ids, f"damaged: {problem}", found.manifest.last_ts)
+    return found._replace(damage=damage if problem else None)
 
 
 def _damaged_objects(manifest: Manifest, sizes: Mapping[str, int]) -> Iterator[str]:

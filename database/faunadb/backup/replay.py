@@ -274,11 +274,20 @@ def _later_incarnation_hint(objects: ObjectStore, manifest: Manifest) -> str:
 
 def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[Sequence[Entry]]:
     """Yield the entries after the backup and up to the target, in batches."""
-    covered_to = plan.manifest.index
+    covered_to, last_ts = plan.manifest.index, plan.manifest.last_ts
     if plan.path:
         progress.stage("replay", segments=len(plan.path), target=str(plan.target))
     for segment in plan.path:
-        block = _read(objects, segment)
+        if last_ts == plan.target.ts_us:
+            return  # the next segment is not needed, and may be damaged
+        try:
+            block = _read(objects, segment)
+        except Corrupt as error:
+            error.detail += (
+                f"; the last time that backup {plan.manifest.backup_id} can restore is"
+                f" {format_time(last_ts)}: pass it as --target-time (targetTime in a manifest)"
+            )
+            raise
         progress.advance(sum(len(entry.raw) for entry in block))
         wanted = [entry for entry in block if entry.index > covered_to]
         kept = _up_to(wanted, plan.target)
@@ -287,6 +296,8 @@ def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[S
         if kept is not wanted:
             return
         covered_to = segment.last
+        times = (found for entry in reversed(wanted) for found in reversed(_times([entry])))
+        last_ts = next(times, last_ts)
 
 
 def _up_to(entries: list[Entry], target: Target) -> list[Entry]:

@@ -4,6 +4,7 @@
 requested. If the request is ambiguous or out of reach, the error lists what the store does hold.
 
 - "latest" is the end of the newest timeline. An abandoned timeline is never used in its place.
+- "latest" leaves out writes that the store shows only if the query allows data loss.
 - A time selects the timeline that was current at that time, even if it was abandoned later.
 - Among backups that reach the same point, a verified one is preferred, and then the newest.
 """
@@ -58,7 +59,11 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
         backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
     else:
         backup, target = _in_newest(timelines, query)
-        warnings = _latest_warnings(catalog, timelines, backup) if target != query.target else []
+        warnings = []
+        if query.target.index is None:
+            _check_no_later_cluster(catalog, timelines[-1], query)
+            _check_consent(catalog, timelines[-1], backup, query)
+            warnings = _latest_warnings(catalog, timelines, backup)
     if refused := _refusal_warning(catalog, timelines, query):
         warnings.append(refused)
     found, preferred = _label(timelines[0]), query.preferred_cluster
@@ -151,6 +156,46 @@ def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Back
             f" the recoverable entries are {_listed(ranges)}",
         )
     return max(reaching, key=_preference), query.target
+
+
+def _check_no_later_cluster(catalog: Catalog, newest: Timeline, query: RestoreQuery) -> None:
+    """Raise `TargetUnreachable` if a cluster whose name is unreadable may be the newest."""
+    if query.cluster_id or query.backup_id:
+        return
+    known = {each.folder for each in catalog.timelines if each.first_backup_us}
+    unread = (each for each in catalog.unusable if each.has_unread_manifest)
+    unknown = {
+        each.folder for each in unread if each.claimed_cluster in ("", newest.cluster)
+    } - known
+    for folder in sorted(unknown):
+        last_ts = max((t.last_ts for t in catalog.timelines if t.folder == folder), default=0)
+        if not 0 < last_ts < newest.last_ts:
+            raise TargetUnreachable(
+                "ambiguous_cluster",
+                f"no manifest of cluster {folder} can be read, so it may be a newer cluster named"
+                f" {_label(newest)}; to restore cluster {newest.folder} regardless, specify its ID"
+                " with --from-cluster-id (clusterID in a manifest)",
+            )
+
+
+def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: RestoreQuery) -> None:
+    """Raise `TargetUnreachable` if the latest point may leave out writes without consent."""
+    causes = [backup.limit] if backup.limit else []
+    if newest.last_ts > backup.last_ts:
+        causes.append(f"the store has writes until {format_time(newest.last_ts)}")
+    causes += [
+        f"backup {each.backup_id} may hold later writes, but is unusable ({each.problem})"
+        for each in catalog.unusable
+        if each.folder == newest.folder and not query.backup_id
+        if each.has_unread_manifest or each.last_ts > backup.last_ts
+    ]
+    if causes and not query.allow_data_loss:
+        raise TargetUnreachable(
+            "data_loss",
+            f"the last time that can be restored is {format_time(backup.last_ts)}, and later writes"
+            f" would be lost: {_listed(causes)}; to restore to that time, add --allow-data-loss"
+            " (on Kubernetes, acceptDataLoss or --accept-data-loss)",
+        )
 
 
 def _at_time(

@@ -4,7 +4,7 @@ Each command logs its progress to standard error and exits with one of these cod
 
     0    success; the last line of standard output is the result as JSON, except for a table
     1    the request was rejected; the reason code identifies the cause
-    64   invalid command line, or a cluster name that matches no cluster or several
+    64   invalid command line, a cluster name that matches no cluster or several, or missing consent
     74   a member, the object store or the disk failed; a retry may succeed
     78   corrupt data; an administrator must investigate
 
@@ -59,7 +59,7 @@ from faunadb.server.process.log import Logger
 from faunadb.server.process.system import SystemRandom
 
 LATEST = "latest"
-NAME_ERRORS = ("no_match", "ambiguous_cluster")
+USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
 SYNC_PAUSE_S = 0.001
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
@@ -179,8 +179,8 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
         catalog = catalog.without(point.manifest, f"damaged: {checked.detail}")
         try:
             point = select(catalog, query)
-        except TargetUnreachable:
-            raise checked from None
+        except TargetUnreachable as error:
+            raise Corrupt(checked.reason, f"{checked.detail}; {error.detail}") from None
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **_source_fields(point)
     )
@@ -360,8 +360,8 @@ def _run(
     except Corrupt as error:
         failure = (IDENTITY_OR_CORRUPTION, error.reason, error.detail)
     except TargetUnreachable as error:
-        # Kubernetes does not retry a usage error, and a retry cannot correct a wrong name.
-        failure = (USAGE if error.reason in NAME_ERRORS else 1, error.reason, error.detail)
+        # Kubernetes does not retry a usage error, and a retry cannot correct the request.
+        failure = (USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
     except DirectoryTaken as error:
         failure = (1, "directory_taken", str(error))
     except MemberRefused as error:

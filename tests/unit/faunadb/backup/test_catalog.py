@@ -51,7 +51,9 @@ def refusal(objects: ObjectStore, at: float | None = None, **query: Any) -> str:
 
 
 def warnings(objects: ObjectStore, **query: Any) -> str:
-    return "; ".join(select(read_catalog(objects), RestoreQuery(**query)).warnings)
+    return "; ".join(
+        select(read_catalog(objects), RestoreQuery(allow_data_loss=True, **query)).warnings
+    )
 
 
 def windows(objects: ObjectStore) -> list[list[tuple[int, int]]]:
@@ -85,7 +87,8 @@ def test_time_outside_every_window_is_refused_with_the_windows(
 def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: History) -> None:
     orders.write(7, 8, 9).archive(9, 10)
 
-    assert ("b4", 6) == restore(objects)
+    assert refusal(objects).startswith("data_loss")
+    assert ("b4", 6) == restore(objects, allow_data_loss=True)
     assert "entries 8 to 8 are missing" in warnings(objects)
     assert refusal(objects, 8).startswith("not_recoverable")
     orders.backup("b9", 9.5)
@@ -97,7 +100,8 @@ def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: H
 def test_damaged_last_segment_ends_the_window(objects: ObjectStore, orders: History) -> None:
     objects.put(orders.write(7).archive(8, 8), b"rotten")
 
-    assert ("b4", 6) == restore(objects)
+    assert refusal(objects).startswith("data_loss")
+    assert ("b4", 6) == restore(objects, allow_data_loss=True)
     assert "after entry 7 is damaged" in warnings(objects)
 
 
@@ -110,7 +114,8 @@ def test_partial_and_damaged_backups_are_listed_but_never_selected(
     orders.backup("garbled", 7)
     objects.put(f"{CLUSTER_ID}/garbled/manifest.json", b"{")
 
-    assert ("b4", 6) == restore(objects)
+    assert refusal(objects).startswith("data_loss")
+    assert ("b4", 6) == restore(objects, allow_data_loss=True)
     assert "skipped: garbled, partial, short" in warnings(objects)
 
 

@@ -129,3 +129,51 @@ def test_copy_is_listed_and_restored_from_its_subfolder(tmp_path: Path, orders: 
     assert ("copy-0123abcd", minute(11)) == (trial["subfolder"], trial["txn_ts"])
     for _ in range(2):  # the second run finds the completed restore
         assert minute(11) == result(restore(tmp_path, "--from-cluster=staging/orders"))["txn_ts"]
+
+
+def damage(history: History, key: str, how: str) -> None:
+    data = bytes(history.objects.get(key, 10**6))
+    if how == "deleted":
+        history.objects.delete(key)
+    else:
+        history.objects.put(key, data[:-9] if how == "truncated" else b"\0" + data[1:])
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
+def test_latest_without_the_newest_backup_needs_consent(
+    tmp_path: Path, orders: History, how: str
+) -> None:
+    damage(orders, orders.write(4).backup("b4", 4.5), how)
+
+    refused = restore(tmp_path, "--dry-run")
+
+    assert refused.exit_code in (64, 78)
+    assert "can be restored is 2027-01-15T08:03:00Z" in refused.output
+    assert minute(3) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
+def test_failure_at_a_segment_names_a_time_that_can_be_restored(
+    tmp_path: Path, orders: History, how: str
+) -> None:
+    damage(orders, orders.write(4).archive(5, 5), how)
+    orders.write(5).archive(6, 6)
+    last_good = "2027-01-15T08:03:00Z"
+
+    refused = restore(tmp_path, "--dry-run")
+
+    assert refused.exit_code in (64, 78)
+    assert last_good in refused.output
+    assert minute(3) == result(restore(tmp_path, f"--target-time={last_good}"))["txn_ts"]
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated"])
+def test_consent_does_not_select_an_older_cluster(
+    tmp_path: Path, orders: History, how: str
+) -> None:
+    History(orders.objects, cluster_id="0a" * 16).write(30).backup("only", 31)
+    damage(orders, f"{'0a' * 16}/only/manifest.json", how)
+
+    assert 64 == restore(tmp_path, "--dry-run", "--allow-data-loss").exit_code
+    by_id = result(restore(tmp_path, "--dry-run", f"--from-cluster-id={CLUSTER_ID}"))
+    assert minute(3) == by_id["txn_ts"]
