@@ -467,9 +467,10 @@ spec:
                             How the backup is verified before it is marked Completed. `Checksum`
                             reads every part back. `Restore` also restores the backup into a scratch
                             directory and compares state hashes.
+                            `Archive` adds a replay of the log archive to `Restore`.
                           type: string
                           default: Checksum
-                          enum: [None, Checksum, Restore]
+                          enum: [None, Checksum, Restore, Archive]
                         timeout:
                           description: >-
                             How long the backup may wait to start, and then how long it may run,

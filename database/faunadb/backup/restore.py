@@ -231,7 +231,7 @@ class Restorer:
         )
         engine = self._engines.open(_BUILDING)
         try:
-            _load(engine, manifest, base)
+            load_backup(engine, manifest, base)
             if replay is not None:
                 replay(engine)
             metadata = self._configure(engine, identity)
@@ -309,7 +309,7 @@ class Restorer:
             return None
 
 
-def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> None:
+def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> None:
     """Load the backup's pairs into an empty state, and write the metadata needed for replay."""
     metadata = StateMetadata(
         applied=(manifest.term, manifest.index),

@@ -29,9 +29,9 @@ PENDING, RUNNING, COMPLETED, FAILED = "Pending", "Running", "Completed", "Failed
 TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
 DELETING = "Deleting"  # reported while the data is being deleted; the record does not change
 
-Verify = Literal["None", "Checksum", "Restore"]
-# Each level includes the checks of the levels below it.
-VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
+Verify = Literal["None", "Checksum", "Restore", "Archive"]
+# Each level includes the checks of the levels below it. Archive checks other objects as well.
+VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2, "Archive": 2}
 
 
 class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):

@@ -29,6 +29,12 @@ EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 GRACE_S = 10
+VERIFY_ARGS = {
+    "None": ["--verify=none"],
+    "Checksum": ["--verify=checksum"],
+    "Restore": ["--verify=restore"],
+    "Archive": ["--verify=restore", "--verify-archive"],
+}
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
@@ -70,7 +76,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
     if record.inherited:
         args = ["verify", *_backup_id_args(backup), f"--scratch-dir={SCRATCH}"]
-        args += ["--restore"] if spec.verify == "Restore" else []
+        args += ["--restore"] if spec.verify in ("Restore", "Archive") else []
     else:
         args = _backup_args(backup, cluster)
         tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
@@ -101,7 +107,7 @@ def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
         f"--tls-dir={TLS_DIR}",
         *_backup_id_args(backup),
         f"--cluster-name={backup.namespace}/{spec.cluster_ref.name}",
-        f"--verify={spec.verify.lower()}",
+        *VERIFY_ARGS[spec.verify],
         f"--prefer={PREFER[spec.target]}",
         f"--scratch-dir={SCRATCH}",
     ]

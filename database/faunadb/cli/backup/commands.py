@@ -116,6 +116,12 @@ def _scratch_dir_option(command: Any) -> Any:
     show_default=True,
     help="Preferred role of the member that provides the snapshot.",
 )
+@click.option(
+    "--verify-archive",
+    is_flag=True,
+    help="Afterwards, check the store as `faunadb verify --archive` does. Damage is recorded and "
+    "logged, and does not fail the backup.",
+)
 def backup(**options: Any) -> None:
     """Back up a running cluster to an object store."""
     from faunadb.cli.backup.run import run_backup  # noqa: PLC0415 - keeps --help fast
@@ -133,6 +139,12 @@ def backup(**options: Any) -> None:
     "--restore",
     is_flag=True,
     help="Also run a test restore into the scratch directory and compare the state hash.",
+)
+@click.option(
+    "--archive",
+    is_flag=True,
+    help="Also read all backups of the cluster, replay its log archive, and compare the state hash "
+    "at each backup. Damage is recorded in the store.",
 )
 def verify(**options: Any) -> None:
     """Verify a backup against its manifest."""

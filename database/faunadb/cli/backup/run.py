@@ -51,6 +51,7 @@ from faunadb.backup.restore import (
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
+from faunadb.cli.backup.verify_archive import verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -82,7 +83,14 @@ def run_backup(options: dict[str, Any]) -> None:
             source=source,
             cluster=options["cluster_name"],
         )
-        return make_backup(backup_options, context)
+        result = make_backup(backup_options, context)
+        if options["verify_archive"]:  # a problem does not fail the new backup, which repairs it
+            try:
+                found = verify_archive(context, options["cluster_id"], options["scratch_dir"])
+            except Corrupt as error:
+                found = {"problems": [f"the verification stopped early: {error.detail}"]}
+            context.progress.stage("archive_verified", **found)
+        return result
 
     _run("backup", options, work)
 
@@ -106,7 +114,13 @@ def run_verify(options: dict[str, Any]) -> None:
         manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
         verify_backup(manifest, mode, options["scratch_dir"], context)
-        return backup_result(manifest, mode)
+        if not options["archive"]:
+            return backup_result(manifest, mode)
+        found = verify_archive(context, options["cluster_id"], options["scratch_dir"])
+        if found["problems"]:
+            advice = "take a new backup; `faunadb list-backups` shows the recoverable times"
+            raise Corrupt("archive", "; ".join([*found["problems"][-6:], advice]))
+        return backup_result(manifest, mode) | found
 
     _run("verify", options, work)
 

@@ -177,3 +177,31 @@ def test_consent_does_not_select_an_older_cluster(
     assert 64 == restore(tmp_path, "--dry-run", "--allow-data-loss").exit_code
     by_id = result(restore(tmp_path, "--dry-run", f"--from-cluster-id={CLUSTER_ID}"))
     assert minute(3) == by_id["txn_ts"]
+
+
+VERIFY = ("verify", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", "--archive")
+
+
+@pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
+@pytest.mark.parametrize("kind", ["part", "segment"])
+def test_verification_finds_damage_and_latest_then_avoids_it(
+    tmp_path: Path, orders: History, kind: str, how: str
+) -> None:
+    keys = {"part": orders.backup("b3", 3.5), "segment": orders.write(4).archive(5, 5)}
+    orders.write(5).archive(6, 6)
+    assert 1 == result(run(tmp_path, *VERIFY))["hashes_compared"]
+    damage(orders, keys[kind], how)
+
+    assert 78 == run(tmp_path, *VERIFY).exit_code
+
+    latest = result(restore(tmp_path, "--dry-run", "--allow-data-loss"))
+    assert minute(5 if kind == "part" else 3) == latest["txn_ts"]
+
+
+def test_verification_finds_an_archive_with_another_history(
+    tmp_path: Path, orders: History
+) -> None:
+    History(orders.objects, log=list(orders.log)).write(3.9).archive(5, 5)
+    orders.write(4).backup("b4", 4.5)
+
+    assert 78 == run(tmp_path, *VERIFY).exit_code

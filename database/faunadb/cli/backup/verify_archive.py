@@ -1,0 +1,137 @@
+"""Verification of all backups and archived log entries of one cluster ID.
+
+The oldest backup is loaded into a scratch directory, and the archive is replayed on top of it. At
+the index of each later backup, the state hash must equal the one that a live member reported for
+that backup. After a gap or damage, the replay starts again from the next backup.
+
+Note: entries after the newest backup are replayed, but there is no hash to compare them with.
+"""
+
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from faunadb.backup import replay
+from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, decode_segment
+from faunadb.backup.catalog import Backup, read_catalog
+from faunadb.backup.create import BackupContext
+from faunadb.backup.encryption import Refused
+from faunadb.backup.manifest import STORED_BYTES_MAX, Manifest, backup_folder
+from faunadb.backup.object_store import record_damage
+from faunadb.backup.parts import check_part
+from faunadb.backup.restore import load_backup
+from faunadb.backup.verify import base_pairs, find_manifest
+from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.ports import Engine
+from faunadb.errors import Corrupt
+from faunadb.state_machine import describe
+
+
+class _DamageRecorded(Exception):
+    """A damage record was written, so the catalog must be read again."""
+
+
+def verify_archive(context: BackupContext, cluster_id: str, scratch: Path | None) -> dict[str, Any]:
+    """Verify a cluster's objects, record damage, and return the problems that the store has.
+
+    Raises `StoreFailed`, or `Corrupt` if an object needs another key or version.
+    """
+    verification = _Verification(context, scratch)
+    while True:  # each repetition follows a new damage record, which removes an object
+        catalog = read_catalog(context.objects, cluster_id)
+        try:
+            for timeline in catalog.timelines:
+                verification.check_timeline(timeline.backups)
+        except _DamageRecorded:
+            continue
+        problems = [b.limit for each in catalog.timelines for b in each.backups if b.limit]
+        problems += [
+            f"backup {each.backup_id} is {each.problem}"
+            for each in catalog.unusable
+            if not each.is_incomplete
+        ]
+        return {
+            "backups_verified": len(verification.done),
+            "hashes_compared": verification.hashes_compared,
+            "problems": list(dict.fromkeys(problems)),
+        }
+
+
+class _Verification:
+    def __init__(self, context: BackupContext, scratch: Path | None) -> None:
+        self._objects, self._progress, self._scratch = context.objects, context.progress, scratch
+        self._recorded: set[str] = set()
+        self.done: set[str] = set()  # backups whose parts and following entries were checked
+        self.hashes_compared = 0
+
+    def check_timeline(self, backups: tuple[Backup, ...]) -> None:
+        pending = [each for each in backups if each.manifest.backup_id not in self.done]
+        while pending:
+            last_index = pending[0].last_index
+            chain = [each.manifest for each in pending if each.manifest.index <= last_index]
+            self._check_chain(chain, last_index)
+            pending = pending[len(chain) :]
+
+    def _check_chain(self, chain: list[Manifest], last_index: int) -> None:
+        """Replay from the first backup of `chain`, through the others, to `last_index`."""
+        self._check_parts(chain[0])
+        if self._scratch is not None:
+            self._scratch.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix="faunadb-", dir=self._scratch) as folder:
+            (Path(folder) / "state").mkdir()
+            engine = LmdbEngines(Path(folder)).open("state")
+            try:
+                load_backup(engine, chain[0], base_pairs(self._objects, chain[0], self._progress))
+                for start, end in zip(chain, [*chain[1:], None], strict=True):
+                    self._replay(engine, start, end, last_index)
+                    self.done.add(start.backup_id)
+                    if end is not None:
+                        self._check_parts(end)
+            finally:
+                engine.close()
+
+    def _replay(self, engine: Engine, start: Manifest, end: Manifest | None, last: int) -> None:
+        target = replay.Target(index=end.index if end else last)
+        plan = replay.make_plan(self._objects, start, target)
+        for segment in plan.path:
+            self._check_object(segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
+        replay.apply(plan, self._objects, engine, self._progress)
+        if end is None or not plan.path:
+            return
+        with engine.read() as reader:
+            found = describe(reader).state_hash.hex()
+        self.hashes_compared += 1
+        if found != end.state_hash:
+            why = f"the replay has state hash {found}, but backup {end.backup_id} has another"
+            self._record(plan.path[0].key, why)  # any of the segments may be the cause
+
+    def _check_parts(self, listed: Manifest) -> None:
+        # Without a key, the catalog lists a summary, and this read fails with the key's ID.
+        manifest = find_manifest(self._objects, listed.cluster_id, listed.backup_id) or listed
+        folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+        for part in manifest.parts:
+            check = partial(check_part, part, location=folder)
+            self._check_object(f"{folder}/{part.name}", STORED_BYTES_MAX, check)
+
+    def _check_object(self, key: str, bytes_max: int, check: Callable[[memoryview], Any]) -> None:
+        """Record an object as damaged if two reads fail the check, since one may be cut short."""
+        for _ in range(2):
+            try:
+                check(self._objects.get(key, bytes_max))
+            except Corrupt as error:
+                if isinstance(error, Refused) and error.reason != "not_authentic":
+                    raise
+                why = error.detail
+            else:
+                return
+        self._record(key, why)
+
+    def _record(self, key: str, why: str) -> None:
+        if key in self._recorded:
+            raise Corrupt("archive", f"{why}; the store does not list its damage record")
+        self._recorded.add(key)
+        self._progress.stage("damage_found", key=key, error=why)
+        record_damage(self._objects, key, why)
+        raise _DamageRecorded
