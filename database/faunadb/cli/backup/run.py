@@ -18,10 +18,12 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from faunadb.backup import manifest, replay, verify
-from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, TargetUnreachable, decode_segment
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import (
     BackupContext,
@@ -39,6 +41,7 @@ from faunadb.backup.object_store import (
     StoreFailed,
     Subfolder,
     open_store,
+    record_damage,
 )
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import (
@@ -51,7 +54,7 @@ from faunadb.backup.restore import (
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
-from faunadb.cli.backup.verify_archive import verify_archive
+from faunadb.cli.backup.verify_archive import find_damage, verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -195,10 +198,26 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
             point = select(catalog, query)
         except TargetUnreachable as error:
             raise Corrupt(checked.reason, f"{checked.detail}; {error.detail}") from None
+    if query.allow_data_loss and point.target != query.target and query.target.ts_us is None:
+        point = _stop_before_damage(context, point)
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **_source_fields(point)
     )
     return point._replace(manifest=checked)
+
+
+def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestorePoint:
+    """Read the segments up to the latest point, and end it before the first damaged one."""
+    objects, index = Subfolder(context.objects, point.subfolder), point.manifest.index
+    for segment in replay.make_plan(objects, point.manifest, point.target).path:
+        check = partial(decode_segment, segment)
+        if why := find_damage(objects, segment.key, SEGMENT_BYTES_MAX, check):
+            with suppress(OSError):  # a restore may have read-only access
+                record_damage(objects, segment.key, why)
+            warnings = (*point.warnings, f"the restore stops before a damaged segment: {why}")
+            return point._replace(target=replay.Target(index=index), warnings=warnings)
+        index = segment.last
+    return point
 
 
 def _read_back(

@@ -19,7 +19,7 @@ from faunadb.backup.catalog import Backup, read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import STORED_BYTES_MAX, Manifest, backup_folder
-from faunadb.backup.object_store import record_damage
+from faunadb.backup.object_store import ObjectStore, record_damage
 from faunadb.backup.parts import check_part
 from faunadb.backup.restore import load_backup
 from faunadb.backup.verify import base_pairs, find_manifest
@@ -57,6 +57,22 @@ def verify_archive(context: BackupContext, cluster_id: str, scratch: Path | None
             "hashes_compared": verification.hashes_compared,
             "problems": list(dict.fromkeys(problems)),
         }
+
+
+def find_damage(
+    objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], Any]
+) -> str:
+    """Return why an object is damaged, or "". Two reads must fail, since one may be cut short."""
+    for _ in range(2):
+        try:
+            check(objects.get(key, bytes_max))
+        except Corrupt as error:
+            if isinstance(error, Refused) and error.reason != "not_authentic":
+                raise
+            why = error.detail
+        else:
+            return ""
+    return why
 
 
 class _Verification:
@@ -116,17 +132,8 @@ class _Verification:
             self._check_object(f"{folder}/{part.name}", STORED_BYTES_MAX, check)
 
     def _check_object(self, key: str, bytes_max: int, check: Callable[[memoryview], Any]) -> None:
-        """Record an object as damaged if two reads fail the check, since one may be cut short."""
-        for _ in range(2):
-            try:
-                check(self._objects.get(key, bytes_max))
-            except Corrupt as error:
-                if isinstance(error, Refused) and error.reason != "not_authentic":
-                    raise
-                why = error.detail
-            else:
-                return
-        self._record(key, why)
+        if why := find_damage(self._objects, key, bytes_max, check):
+            self._record(key, why)
 
     def _record(self, key: str, why: str) -> None:
         if key in self._recorded:

@@ -164,6 +164,7 @@ def test_failure_at_a_segment_names_a_time_that_can_be_restored(
 
     assert refused.exit_code in (64, 78)
     assert last_good in refused.output
+    assert minute(3) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
     assert minute(3) == result(restore(tmp_path, f"--target-time={last_good}"))["txn_ts"]
 
 
