@@ -198,6 +198,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     leader: Peer | None = None  # the leader that this member follows
     leader_silent_ms: int | None = None  # time since contact with a leader; None in state "waiting"
     ts_ceiling: int = 0  # upper bound of the timestamps issued, in microseconds
+    txn_ts: int = 0  # time of the last applied transaction, in microseconds
     open: bool = False  # whether the cluster accepts client writes
     writes: str | None = None  # as in `Disk`, for the whole cluster; None except on the leader
     disk: Disk = Disk()

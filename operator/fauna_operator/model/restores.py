@@ -108,6 +108,12 @@ class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
     observed_at: str
 
 
+def describe_loss(last_write_us: int, now: float) -> str:
+    """Return the time range of the writes that a restore to `last_write_us` would discard."""
+    first = iso(last_write_us / 1e6) if last_write_us else "the beginning"
+    return f"any writes between {first} and {iso(now)} would be lost"
+
+
 class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The status of a FaunaRestore. It is always written in full."""
 

@@ -43,6 +43,7 @@ from fauna_operator.model.restores import (
     ExternalBackup,
     RestoreRequest,
     RestoreStatus,
+    describe_loss,
     updated_restore_status,
 )
 from fauna_operator.policy import OperatorPolicy
@@ -344,9 +345,8 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         if request.spec.target.in_place is not None
         else None
     )
-    loss_text = (
-        f"at least {loss.entries} entries would be lost" if loss else "nothing would be lost"
-    )
+    in_place = request.spec.target.in_place is not None
+    loss_text = describe_loss(micros, now) if in_place else "nothing would be lost"
     return _update_status(
         request,
         now,

@@ -202,7 +202,7 @@ def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
     flags, status = job_flags(env, f"{name}-validate"), env.objects[names.KIND, NAME]["status"]
     assert (status["clusterID"], "1") == (flags["--from-cluster-id"], flags["--from-incarnation"])
     message = restore_status(env, name)["message"]
-    assert f"(entry {RESTORED_LAST}), and any later writes are lost (at least" in message
+    assert f"(entry {RESTORED_LAST}), and any later writes are lost" in message
     metrics = Metrics()
     metrics.record_list("FaunaRestore", NAMESPACE, of_kind(env, "FaunaRestore"))
     labels, lost = f'name="{NAME}",namespace="{NAMESPACE}"', restore_status(env, name)

@@ -212,7 +212,10 @@ VALIDATION_JOB = Job(
                 target(memberWatermarks=[{"memberID": "1", "index": 9, "observedAt": "x"}]),
                 validation_job=VALIDATION_JOB,
             ),
-            "Completed: entry 7 would be restored; at least 2 entries would be lost",
+            (
+                "Completed: entry 7 would be restored; any writes between 1970-01-01T00:00:01Z and"
+                " 1970-01-01T00:16:40Z would be lost"
+            ),
         ),
         (request(EXTERNAL, COPY), Observation(), "Creating: creating the cluster"),
         (

@@ -355,13 +355,11 @@ def _report_scale_up(
 
 def _loss_report(request: RestoreRequest) -> str:
     """Return the end of the final message of a restore whose point the user did not specify."""
-    status, loss = request.status, request.status.minimum_data_loss
+    status = request.status
     if not status.target_index:
         return ""
     point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
     text = f"; restored to {point}, and any later writes are lost"
-    if loss is not None and loss.entries:
-        text += f" (at least {loss.entries} log entries, as observed at {loss.observed_at})"
     return "; ".join((text, *status.warnings))
 
 

@@ -25,7 +25,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
 from fauna_operator.model import Action, Create, MemberResponse, Pod
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest
+from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest, describe_loss
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
@@ -113,7 +113,7 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
     }
     if request.spec.dry_run:
         return report(
-            view, request, phase="Completed", message=_dry_run_message(loss, response), **fields
+            view, request, phase="Completed", message=_dry_run_message(view, response), **fields
         )
     return report(view, request, phase=FENCING, message="stopping the other members", **fields)
 
@@ -122,10 +122,9 @@ def _has_data_loss(loss: DataLoss | None) -> bool:
     return loss is not None and loss.entries > 0
 
 
-def _dry_run_message(loss: DataLoss | None, response: MemberResponse) -> str:
-    lost = f"at least {loss.entries} entries" if loss and loss.entries else "none known"
+def _dry_run_message(view: View, response: MemberResponse) -> str:
     source = f"member {response.member_id} at log index {response.last}"
-    return f"would recover from {source}; data loss: {lost}"
+    return f"would recover from {source}; {describe_loss(response.txn_ts, view.now)}"
 
 
 def select_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:

@@ -295,7 +295,7 @@ def test_dry_run_reports_survivor_and_data_loss_without_confirmation() -> None:
     assert [
         (
             "report back Completed: would recover from member 1 at log index 9; "
-            "data loss: at least 3 entries"
+            "any writes between the beginning and 1970-01-01T00:16:40Z would be lost"
         )
     ] == action_texts(outcome)
 
