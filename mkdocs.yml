@@ -75,6 +75,7 @@ nav:
           - how-to/restore.md
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
+          - how-to/delete-namespace.md
       - Build applications:
           - how-to/migrate-from-fauna.md
           - how-to/declare-database.md

@@ -19,8 +19,9 @@ from fauna_plugin.client_commands.exporting import export
 from fauna_plugin.client_commands.importing import import_
 from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
-from fauna_plugin.listing import backups
+from fauna_plugin.listing import backups, prune_backups
 from fauna_plugin.member_client import confirm_clocks, transfer_leadership
+from fauna_plugin.namespaces import finish_namespace_deletion, rebind_volumes
 from fauna_plugin.report import report
 from fauna_plugin.root_secret import rotate_root_secret
 from fauna_plugin.stores import StoreOptions, store_options
@@ -338,6 +339,9 @@ def logs(
 
 for _command in (
     backups,
+    prune_backups,
+    finish_namespace_deletion,
+    rebind_volumes,
     console,
     shell,
     export,

@@ -43,6 +43,11 @@ class Kubectl:
         """Return a copy with a different `namespace` or `context`."""
         return Kubectl(**{**self._options, **overrides})
 
+    def namespace(self) -> str:
+        """Return the namespace in which commands run."""
+        current = ("config", "view", "--minify", "-o", "jsonpath={..namespace}")
+        return self._options["namespace"] or self.text(*current).strip() or "default"
+
     def command_line(self, *arguments: str) -> str:
         """Return the shell command that runs kubectl with `arguments`."""
         return shlex.join([*self._base_command, *self._namespace_args, *arguments])
@@ -70,12 +75,13 @@ class Kubectl:
         found: Manifest = json.loads(self.text("get", kind, name, "-o", "json"))
         return found
 
-    def find(self, kind: str, selector: str = "") -> list[Manifest]:
-        """List objects in the namespace. Returns [] if the kind's CRD is not installed."""
+    def find(self, kind: str, selector: str = "", *, everywhere: bool = False) -> list[Manifest]:
+        """List objects in the namespace, or in all. Returns [] if the CRD is not installed."""
         selector_args = ("-l", selector) if selector else ()
+        scope_args = ("--all-namespaces",) if everywhere else ()
         try:
             found: list[Manifest] = json.loads(
-                self.text("get", kind, *selector_args, "-o", "json")
+                self.text("get", kind, *selector_args, "-o", "json", *scope_args)
             )["items"]
         except Refused as refused:
             if "doesn't have a resource type" in str(refused):

@@ -18,7 +18,6 @@ from fauna_plugin.waiting import wait_with_progress
 
 CLUSTER = "faunaclusters.fauna.dev"
 QUARANTINED = "fauna.dev/quarantined"
-ROTATION_POLL_S = 1.0
 
 _no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exit without waiting.")
 
@@ -30,7 +29,7 @@ _no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exi
 def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
     get_unpaused(kubectl, name)
-    _set_spec(kubectl, name, {"hibernated": True})
+    set_spec(kubectl, name, {"hibernated": True})
     _follow(kubectl, name, _hibernates, output.is_hibernated, no_wait=no_wait)
 
 
@@ -41,7 +40,7 @@ def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Start the members of the hibernated cluster NAME on their volumes."""
     get_unpaused(kubectl, name)
-    _set_spec(kubectl, name, {"hibernated": False})
+    set_spec(kubectl, name, {"hibernated": False})
     _follow(kubectl, name, lambda cluster: not _hibernates(cluster), no_wait=no_wait)
 
 
@@ -66,7 +65,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
         recorded = (cluster.get("status") or {}).get("restartedAt", "")
         return bool(cluster["spec"].get("restartedAt", recorded) >= request)
 
-    _set_spec(kubectl, name, {"restartedAt": request})
+    set_spec(kubectl, name, {"restartedAt": request})
     _follow(kubectl, name, is_requested, no_wait=no_wait)
 
 
@@ -88,20 +87,21 @@ def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) ->
     require_awake(get_unpaused(kubectl, name))
     request = _now()
     rotation = {"requestedAt": request, "immediate": immediate}
-    _set_spec(kubectl, name, {"tls": {"caRotation": rotation}})
+    set_spec(kubectl, name, {"tls": {"caRotation": rotation}})
     click.echo(f"{name}: requested a CA rotation")
-    shown = ""
-    while not no_wait:
-        cluster = kubectl.get(CLUSTER, name)
+    if no_wait:
+        return
+
+    def is_done(cluster: Object) -> bool:
         if cluster["spec"].get("paused") or cluster["spec"].get("hibernated"):
             raise Refused(f"{name} is paused or hibernated; the rotation continues when it resumes")
-        line, is_done = rotation_progress(cluster, request)
-        if line != shown:
-            click.echo(f"{name}: {line}")
-        if is_done:
-            return
-        shown = line
-        time.sleep(ROTATION_POLL_S)
+        return rotation_progress(cluster, request)[1]
+
+    def describe(cluster: Object) -> str:
+        return rotation_progress(cluster, request)[0]
+
+    done = wait_with_progress(lambda: kubectl.get(CLUSTER, name), is_done, describe)
+    click.echo(f"{name}: {describe(done)}")
 
 
 def _now() -> str:
@@ -177,7 +177,7 @@ def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wai
         raise Refused(message) from None
     except Refused as refused:  # the user may not be allowed to read StorageClasses
         click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
-    _set_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
+    set_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
 
     def is_requested(cluster: Object) -> bool:
         return bool(cluster["spec"]["storage"].get("storageClassName") == storage_class)
@@ -196,7 +196,7 @@ def maintenance(kubectl: Kubectl, name: str, state: str) -> None:
     cluster unavailable.
     """
     get_unpaused(kubectl, name)
-    _set_spec(kubectl, name, {"enablePDB": state == "off"})
+    set_spec(kubectl, name, {"enablePDB": state == "off"})
     effect = "can make it unavailable" if state == "on" else "cannot take away its quorum"
     click.echo(f"{name}: maintenance is {state}, so a node drain {effect}")
 
@@ -230,10 +230,16 @@ def destroy(kubectl: Kubectl, name: str, member: str, *, accept_data_loss: bool)
     if not accept_data_loss:
         click.echo(f"Nothing was changed. Add --accept-data-loss to delete {', '.join(names)}.")
         return
-    kubectl.text("label", "pvc", *names, f"{QUARANTINED}=true", "--overwrite")
-    kubectl.text("delete", "pvc", *names, "--wait=false")
-    kubectl.text("delete", "pods", "-l", selector, "--wait=false")
+    delete_pvcs(kubectl, names)
+    kubectl.text("delete", "pods", "-l", selector, "--wait=false", "--ignore-not-found")
     click.echo(f"deleted {', '.join(names)}")
+
+
+def delete_pvcs(kubectl: Kubectl, names: Sequence[str]) -> None:
+    """Lift the protection of PVCs and delete them. A Terminating namespace may do that first."""
+    with suppress(NotFound):
+        kubectl.text("label", "pvc", *names, f"{QUARANTINED}=true", "--overwrite")
+    kubectl.text("delete", "pvc", *names, "--wait=false", "--ignore-not-found")
 
 
 @click.command("keep-volume")
@@ -295,7 +301,8 @@ def _require_quorum_without(cluster: Object, pods: Sequence[Object], member: str
         )
 
 
-def _set_spec(kubectl: Kubectl, name: str, fields: Object) -> None:
+def set_spec(kubectl: Kubectl, name: str, fields: Object) -> None:
+    """Merge `fields` into the spec of the FaunaCluster `name`."""
     kubectl.text("patch", CLUSTER, name, "--type=merge", "-p", json.dumps({"spec": fields}))
 
 

@@ -1,8 +1,9 @@
-"""The command `kubectl fauna backups`, which lists a backup store through a temporary pod."""
+"""The commands `backups` and `prune-backups`, which reach a store through a temporary pod."""
 
 import json
 import time
 from contextlib import suppress
+from functools import partial
 
 import click
 import msgspec
@@ -12,13 +13,25 @@ from fauna_operator.model.containers import CONTAINER, termination
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
 from fauna_operator.render.customize import template_error
-from fauna_operator.render.listing import listing_pod
+from fauna_operator.render.listing import listing_pod, pruning_pod
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
+from fauna_plugin.output import has_ended
 from fauna_plugin.report import operator_pods
-from fauna_plugin.stores import CLUSTER, StoreOptions, parse_image, store_options
+from fauna_plugin.stores import BACKUP, CLUSTER, StoreOptions, parse_image, store_options
 
 POLL_S = 0.5
 MEMBER_IMAGE_FLAG = "--member-image="
+RESTORE = "faunarestores.fauna.dev"
+
+_timeout_option = partial(
+    click.option,
+    "--timeout",
+    "timeout_s",
+    type=click.IntRange(min=1),
+    show_default=True,
+    metavar="SECONDS",
+    help="Give up after this long.",
+)
 
 
 @click.command()
@@ -32,15 +45,7 @@ MEMBER_IMAGE_FLAG = "--member-image="
     show_default=True,
     help="Format of the listing.",
 )
-@click.option(
-    "--timeout",
-    "timeout_s",
-    type=click.IntRange(min=1),
-    default=300,
-    show_default=True,
-    metavar="SECONDS",
-    help="Give up after this long.",
-)
+@_timeout_option(default=300)
 @click.pass_obj
 def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **options: str) -> None:
     """List the backups in a store and the times that can be restored.
@@ -48,10 +53,7 @@ def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **optio
     With a name, lists only that cluster. No FaunaCluster or FaunaBackup has to exist. The store is
     read by a temporary pod in the namespace, so you need permission to create pods.
     """
-    given, local_name = StoreOptions(**options), name.rpartition("/")[2]
-    fields = given.locate(kubectl, local_name)
-    spec = _parse_spec({**fields, "image": _complete_image(kubectl, fields.get("image", {}))})
-    _check_dependencies(kubectl, spec)
+    spec = _pod_spec(kubectl, StoreOptions(**options), name.rpartition("/")[2])
     # JSON log lines can be told apart from the table, with which the pod's log mixes them.
     arguments = ["--log-format=json", f"--output={output}", "--", *filter(None, [name])]
     lines = _run_pod(kubectl, listing_pod(spec, arguments, timeout_s), timeout_s).splitlines()
@@ -59,6 +61,95 @@ def backups(kubectl: Kubectl, /, name: str, output: str, timeout_s: int, **optio
         click.echo("\n".join(line for line in lines if line.startswith('{"timelines"')))
     else:
         click.echo("\n".join(line for line in lines if not line.startswith("{")))
+
+
+@click.command("prune-backups")
+@click.argument("folder", metavar="[SUBFOLDER/]CLUSTER_ID")
+@store_options
+@click.option("--accept-data-loss", is_flag=True, help="Delete the data. This cannot be undone.")
+@click.option(
+    "--min-idle",
+    type=click.IntRange(min=0),
+    default=600,
+    show_default=True,
+    metavar="SECONDS",
+    help="Refuse a cluster that has archived or backed up data more recently than this.",
+)
+@_timeout_option(default=3600)
+@click.pass_obj
+def prune_backups(
+    kubectl: Kubectl,
+    /,
+    folder: str,
+    min_idle: int,
+    timeout_s: int,
+    *,
+    accept_data_loss: bool,
+    **options: str,
+) -> None:
+    """Delete all backups and the log archive of an earlier cluster from a store.
+
+    `kubectl fauna backups` lists the cluster IDs. The FaunaBackups of that data in the namespace
+    are deleted too, whatever their deletionPolicy. The ID of a FaunaCluster that exists is refused.
+    Without --accept-data-loss, the command reports what it would delete and changes nothing.
+    """
+    folder = folder.lower()
+    spec = _pod_spec(kubectl, StoreOptions(**options), "")
+
+    def run(*flags: str) -> Manifest:
+        arguments = ["--log-format=json", f"--min-idle={min_idle}", *flags, "--", folder]
+        log = _run_pod(kubectl, pruning_pod(spec, arguments, timeout_s), timeout_s)
+        [line] = (each for each in log.splitlines() if each.startswith('{"dry_run"'))
+        return dict(json.loads(line))
+
+    found = run()
+    _require_unused(kubectl, folder.rpartition("/")[2], found["cluster"].rpartition("/")[0])
+    assert spec.backup.storage is not None, "checked by _parse_spec"
+    location = f"{spec.backup.storage.location}/{folder}/"
+    resources = [
+        each["metadata"]["name"]
+        for each in kubectl.find(BACKUP)
+        if (each.get("status") or {}).get("uri", "").startswith(location)
+    ]
+    click.echo(
+        f"{location} holds {found['backups']} usable backups of {found['cluster'] or '<unnamed>'} "
+        f"among {found['objects']} objects with {found['stored_bytes']:,} bytes"
+    )
+    if resources:
+        click.echo(f"FaunaBackups of this data: {', '.join(resources)}")
+    if not accept_data_loss:
+        click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to delete it.")
+        return
+    run("--accept-data-loss")
+    if resources:
+        kubectl.text("delete", BACKUP, *resources, "--wait=false", "--ignore-not-found")
+    click.echo(f"deleted {location}")
+
+
+def _require_unused(kubectl: Kubectl, cluster_id: str, recorded_namespace: str) -> None:
+    """Raise `Refused` if a FaunaCluster has this ID, or a FaunaRestore is reading its data."""
+    try:
+        items = [e for kind in (CLUSTER, RESTORE) for e in kubectl.find(kind, everywhere=True)]
+    except Refused:  # the user must be allowed to read at least the namespace that wrote the data
+        scopes = [kubectl]
+        scopes += [kubectl.with_options(namespace=recorded_namespace)] if recorded_namespace else []
+        items = [e for kind in (CLUSTER, RESTORE) for scope in scopes for e in scope.find(kind)]
+    for item in items:
+        status, metadata = item.get("status") or {}, item["metadata"]
+        owner = status if item["kind"] == "FaunaCluster" else status.get("source", {})
+        if owner.get("clusterID") == cluster_id and not has_ended(item):
+            raise Refused(
+                f"cluster ID {cluster_id} is in use by {item['kind']} {metadata['namespace']}/"
+                f"{metadata['name']}; only the data of a cluster that is gone can be pruned"
+            )
+
+
+def _pod_spec(kubectl: Kubectl, given: StoreOptions, name: str) -> Spec:
+    """Return the store and the pod settings with which to reach the backups of cluster `name`."""
+    fields = given.locate(kubectl, name)
+    spec = _parse_spec({**fields, "image": _complete_image(kubectl, fields.get("image", {}))})
+    _check_dependencies(kubectl, spec)
+    return spec
 
 
 def _complete_image(kubectl: Kubectl, image: Manifest) -> Manifest:
@@ -122,7 +213,7 @@ def _run_pod(kubectl: Kubectl, manifest: Manifest, timeout_s: int) -> str:
     try:
         exited = _await_exit(kubectl, name, timeout_s)
         if exited["exitCode"]:
-            raise Refused(f"cannot list the backups: {_failure(exited)}")
+            raise Refused(f"pod {name} failed: {_failure(exited)}")
         return kubectl.text("logs", name, f"--container={CONTAINER}")
     finally:
         with suppress(Refused):
@@ -138,10 +229,10 @@ def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Manifest:
             return dict(exited)
         problem, phase = pod_problem(pod), pod.get("status", {}).get("phase", "Pending")
         if problem and (problem.reason in PERSISTENT_REASONS or phase == "Failed"):
-            raise Refused(f"cannot list the backups: pod {problem}")
+            raise Refused(f"cannot reach the store: pod {problem}")
         if time.monotonic() > deadline_s:
             state = problem or f"{name} is still {phase}"
-            raise Refused(f"no listing after {timeout_s} s: pod {state}; --timeout sets the limit")
+            raise Refused(f"no result after {timeout_s} s: pod {state}; --timeout sets the limit")
         if problem and str(problem) != reported:
             reported = str(problem)
             click.echo(f"waiting for pod {problem}", err=True)

@@ -90,7 +90,11 @@ def rotate_root_secret(
             return False
         return bool(status.get("rootSecret", {}).get("loadedGeneration") == stored.generation)
 
-    done = wait_with_progress(lambda: kubectl.get(CLUSTER, name), is_loaded, _progress)
+    def is_seen(current: Object) -> bool:  # the spec, and so its generation, may be unchanged
+        stored = _stored(kubectl, current)
+        return stored is not None and stored.current == value
+
+    done = wait_with_progress(lambda: kubectl.get(CLUSTER, name), is_loaded, _progress, is_seen)
     click.echo(
         f"{name}: {find_condition(done['status'], 'RootSecretReady').get('message', 'done')}"
     )

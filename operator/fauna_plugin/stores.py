@@ -107,7 +107,7 @@ class StoreOptions:
         if len(locations) > 1:
             raise Refused(
                 f"several backup stores are in use: {', '.join(sorted(locations))}; "
-                f"choose one with --store{'' if name else ', or name a cluster'}"
+                "choose one with --store, or pass a cluster's manifest with -f FILE"
             )
         if not found:
             raise Refused(

@@ -12,16 +12,25 @@ from fauna_plugin.kubectl import NotFound, Refused
 POLL_S = 1.0
 API_OUTAGE_S_MAX = 60.0
 PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
+UNSEEN_S_MAX = 5.0  # a running operator writes a status sooner
+
+
+def is_observed(resource: Object) -> bool:
+    """Return whether an operator has written a status for the current generation of the spec."""
+    status, generation = resource.get("status") or {}, resource["metadata"].get("generation")
+    return bool(status) and status.get("observedGeneration", generation) == generation
 
 
 def wait_with_progress(
     fetch: Callable[[], Object],
     is_done: Callable[[Object], bool],
     describe: Callable[[Object], str] = output.progress,
+    is_seen: Callable[[Object], bool] = is_observed,
 ) -> Object:
     """Poll a resource until `is_done`, printing its progress, and return its final version.
 
     API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
+    While the resource does not satisfy `is_seen`, the progress explains what the operator needs.
     """
     started_s = last_success_s = time.monotonic()
     printed, printed_at_s = "", started_s
@@ -39,9 +48,20 @@ def wait_with_progress(
             last_success_s = time.monotonic()
             if is_done(resource):
                 return resource
-            line = describe(resource)
+            is_unseen = last_success_s - started_s >= UNSEEN_S_MAX and not is_seen(resource)
+            line = _unseen_advice(resource) if is_unseen else describe(resource)
         now = time.monotonic()
         if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
             click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
             printed, printed_at_s = line, now
         time.sleep(POLL_S)
+
+
+def _unseen_advice(resource: Object) -> str:
+    metadata = resource["metadata"]
+    return (
+        f"no operator has seen this change to {resource['kind']} {metadata['name']} yet. Check "
+        "that one is running (kubectl get pods -A -l app.kubernetes.io/name=fauna-operator) and "
+        f"watches namespace {metadata.get('namespace', '')}. If the namespace was created again, "
+        "run helm upgrade to restore the operator's Role. Still waiting."
+    )

@@ -1,7 +1,7 @@
-"""The manifest of the pod with which `kubectl fauna backups` reads a backup store.
+"""The manifests of the pods with which the plugin lists and prunes a backup store.
 
-The listing runs in the namespace, because the store's endpoint, its credentials and its PVC are
-often usable only from there. The pod has no cluster label, so the operator ignores it.
+They run in the namespace, because the store's endpoint, its credentials and its PVC are
+often usable only from there. They have no cluster label, so the operator ignores them.
 """
 
 from collections.abc import Sequence
@@ -21,13 +21,24 @@ CPU_LIMIT = "500m"  # unless the spec has one; a ResourceQuota on limits.cpu req
 
 def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
     """Return a pod that runs `faunadb list-backups ARGUMENTS` on `spec.backup.storage`."""
+    return _store_pod(spec, "list-backups", arguments, timeout_s, writes=False)
+
+
+def pruning_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifest:
+    """Return a pod that runs `faunadb prune-backups ARGUMENTS` on `spec.backup.storage`."""
+    return _store_pod(spec, "prune-backups", arguments, timeout_s, writes=True)
+
+
+def _store_pod(
+    spec: Spec, command: str, arguments: Sequence[str], timeout_s: int, *, writes: bool
+) -> Manifest:
     assert spec.backup.storage is not None, "the caller has found a store"
-    access = store_access(spec.backup.storage.without_keys.as_dict, writes=False)
+    access = store_access(spec.backup.storage.without_keys.as_dict, writes=writes)
     resources = job_resources("backup")
     resources["limits"]["cpu"] = CPU_LIMIT
     pod_spec = command_pod(
         PodSettings.of_members(spec),
-        ["list-backups", *access.arguments, *arguments],
+        [command, *access.arguments, *arguments],
         resources=resources,
         volumes=access.volumes,
         mounts=access.mounts,
@@ -36,7 +47,7 @@ def listing_pod(spec: Spec, arguments: Sequence[str], timeout_s: int) -> Manifes
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"generateName": "fauna-list-backups-", "labels": {names.COMPONENT: "listing"}},
+        "metadata": {"generateName": f"fauna-{command}-", "labels": {names.COMPONENT: "listing"}},
         "spec": {**pod_spec, "activeDeadlineSeconds": timeout_s},
     }
     if not is_customized(spec, "backup") and not spec.backup.storage.pvc_name:

@@ -1,6 +1,6 @@
 """The output of `faunadb list-backups`, as JSON and as tables."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from faunadb.backup.catalog import Backup, Catalog, Timeline
@@ -10,8 +10,11 @@ from faunadb.backup.restore_point import has_name
 Row = Sequence[str]
 
 
-def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
-    """Return the entries of the cluster named `cluster`, or of all clusters if it is ""."""
+def catalog_json(catalog: Catalog, sizes: Mapping[str, int], cluster: str) -> dict[str, Any]:
+    """Return the entries of the cluster named `cluster`, or of all clusters if it is "".
+
+    `sizes` has the stored bytes of each cluster's folder.
+    """
     timelines = [each for each in catalog.timelines if has_name(each, cluster)]
     newest = {each.cluster or each.folder: each for each in timelines}
     folders = {each.folder for each in timelines}
@@ -19,6 +22,11 @@ def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
         "timelines": [
             _timeline_json(each, is_latest=newest[each.cluster or each.folder] is each)
             for each in timelines
+        ],
+        "clusters": [
+            _cluster_json(folder, size_bytes, timelines, newest)
+            for folder, size_bytes in sorted(sizes.items())
+            if not cluster or folder in folders
         ],
         "unusable": [
             {"folder": each.folder, "backup_id": each.backup_id, "problem": each.problem}
@@ -30,7 +38,7 @@ def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
 
 
 def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
-    """Yield the result of `catalog_json` as a table of backups and one of recoverable times."""
+    """Yield the result of `catalog_json` as tables of backups, recoverable times and clusters."""
     backups: list[Row] = [("CLUSTER", "BACKUP", "CREATED", "SIZE", "DOCUMENTS", "VERIFIED")]
     windows: list[Row] = [
         ("CLUSTER", "RECOVERABLE FROM", "TO", "TIMELINE", "CLUSTER ID/INCARNATION")
@@ -53,10 +61,40 @@ def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
     if len(windows) > 1:
         yield ""
         yield from _table(windows)
+    if listing["clusters"]:
+        yield ""
+        yield from _cluster_table(listing["clusters"])
     for each in listing["unusable"]:
         yield f"Unusable: {each['folder']}/{each['backup_id']} is {each['problem']}"
     for prefix in listing["other_prefixes"]:
         yield f"There are more backups under the prefix {prefix}. Add it to the store's URL."
+
+
+def _cluster_table(clusters: Sequence[Mapping[str, Any]]) -> list[str]:
+    rows = [
+        (
+            each["cluster"] or "<unnamed>",
+            each["folder"],
+            str(each["backups"]),
+            _size(each["stored_bytes"]),
+            "newest" if each["newest"] else "earlier",
+        )
+        for each in clusters
+    ]
+    return _table([("CLUSTER", "CLUSTER ID", "BACKUPS", "TOTAL SIZE", "STATE"), *sorted(rows)])
+
+
+def _cluster_json(
+    folder: str, size_bytes: int, timelines: Sequence[Timeline], newest: Mapping[str, Timeline]
+) -> dict[str, Any]:
+    own = [each for each in timelines if each.folder == folder]
+    return {
+        "cluster": own[-1].cluster if own else "",
+        "folder": folder,
+        "newest": any(each.folder == folder for each in newest.values()),
+        "backups": sum(len(each.backups) for each in own),
+        "stored_bytes": size_bytes,
+    }
 
 
 def _timeline_json(timeline: Timeline, *, is_latest: bool) -> dict[str, Any]:

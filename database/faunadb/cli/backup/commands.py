@@ -295,6 +295,29 @@ def delete_backup(**options: Any) -> None:
     run_delete_backup(options)
 
 
+@click.command("prune-backups")
+@click.argument("folder", metavar="[SUBFOLDER/]CLUSTER_ID")
+@_store_options
+@click.option("--accept-data-loss", is_flag=True, help="Delete the data. This cannot be undone.")
+@click.option(
+    "--min-idle",
+    type=click.IntRange(min=0),
+    default=600,
+    show_default=True,
+    metavar="SECONDS",
+    help="Refuse a cluster that has archived or backed up data more recently than this.",
+)
+def prune_backups(**options: Any) -> None:
+    """Delete all backups and the log archive of a cluster that no longer exists.
+
+    `list-backups` shows the cluster IDs. Without --accept-data-loss, the command reports what it
+    would delete and changes nothing. If it is interrupted, run it again.
+    """
+    from faunadb.cli.backup.run import run_prune_backups  # noqa: PLC0415 - keeps --help fast
+
+    run_prune_backups(options)
+
+
 @click.command()
 @click.option(
     "--members",
@@ -349,4 +372,4 @@ def archive(**options: Any) -> None:
     run_archive(options)
 
 
-BACKUP_COMMANDS = (backup, list_backups, verify, restore, delete_backup, archive)
+BACKUP_COMMANDS = (backup, list_backups, verify, restore, delete_backup, prune_backups, archive)

@@ -1,4 +1,4 @@
-"""The implementation of `faunadb backup`, `list-backups`, `verify`, `restore` and `delete-backup`.
+"""The implementation of the `faunadb` commands that take, list, verify, restore and delete backups.
 
 Each command logs its progress to standard error and exits with one of these codes:
 
@@ -54,6 +54,7 @@ from faunadb.backup.restore import (
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
+from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
 from faunadb.cli.backup.verify_archive import find_damage, verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -102,7 +103,8 @@ def run_list_backups(options: dict[str, Any]) -> None:
     """Run `faunadb list-backups` and exit."""
 
     def work(context: BackupContext) -> dict[str, Any]:
-        return catalog_json(read_catalog(context.objects), options["cluster"])
+        objects = context.objects
+        return catalog_json(read_catalog(objects), folder_sizes(objects), options["cluster"])
 
     def print_tables(listing: dict[str, Any]) -> None:
         sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
@@ -137,6 +139,20 @@ def run_delete_backup(options: dict[str, Any]) -> None:
         return {"cluster_id": cluster_id, "backup_id": backup_id, "objects_removed": removed}
 
     _run("delete-backup", options, work)
+
+
+def run_prune_backups(options: dict[str, Any]) -> None:
+    """Run `faunadb prune-backups` and exit."""
+    folder = options["folder"].lower()
+    if not CLUSTER_FOLDER.fullmatch(folder):
+        fail(USAGE, "usage", f"{folder!r} is not a cluster ID as `list-backups` shows it")
+
+    def work(context: BackupContext) -> dict[str, Any]:
+        after_us = time.time_ns() // 1000 - options["min_idle"] * 1_000_000
+        dry_run = not options["accept_data_loss"]
+        return prune(context.objects, folder, active_after_us=after_us, dry_run=dry_run)
+
+    _run("prune-backups", options, work)
 
 
 def run_restore(options: dict[str, Any]) -> None:
@@ -392,7 +408,7 @@ def _run(
             result = work(BackupContext(objects, progress, SystemRandom().bytes))
     except Corrupt as error:
         failure = (IDENTITY_OR_CORRUPTION, error.reason, error.detail)
-    except TargetUnreachable as error:
+    except (TargetUnreachable, PruneRefused) as error:
         # Kubernetes does not retry a usage error, and a retry cannot correct the request.
         failure = (USAGE if error.reason in USAGE_ERRORS else 1, error.reason, error.detail)
     except DirectoryTaken as error:

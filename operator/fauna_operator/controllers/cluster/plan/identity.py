@@ -55,8 +55,8 @@ def _unclaimed_volumes(view: View) -> str:
         return ""
     return (
         "PersistentVolumes of an earlier cluster of this name have no PVC but may hold its data. "
-        "To use that data, pause this FaunaCluster, bind them to PVCs with their former names, and "
-        "resume it. To start without it, list their UIDs in spec.bootstrap.discardVolumes: "
+        f"To use that data, run kubectl fauna rebind-volumes {view.desired.name}. "
+        "To start without it, list their UIDs in spec.bootstrap.discardVolumes: "
         + ", ".join(volumes)
     )
 
