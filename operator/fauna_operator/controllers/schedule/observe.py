@@ -27,7 +27,8 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     cluster = await kube.get(names.KIND, schedule.namespace, name)
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
     times = tuple(backup.at for backup in unverified)
-    return Observation(backups, frozenset(restores.values()), others, hibernated, times)
+    cluster_id = ((cluster or {}).get("status") or {}).get("clusterID", "")
+    return Observation(backups, frozenset(restores.values()), others, hibernated, times, cluster_id)
 
 
 async def _read_base_backups(

@@ -97,6 +97,7 @@ class Observation(msgspec.Struct, frozen=True):
     others: tuple[ScheduledBackup, ...] = ()
     cluster_hibernated: bool = False
     unverified_times: tuple[float, ...] = ()  # of the runs whose names inherited backups have taken
+    cluster_id: str = ""  # "" if the cluster does not exist or has no identity yet
 
 
 class SkipRuns(msgspec.Struct, frozen=True, tag=True):
@@ -138,13 +139,19 @@ def _expired(
     Anyone who may create a FaunaBackup can give it the labels and the name of a run. Only backups
     that are named after a time of the schedule have the highest rank, so such a user cannot push
     the schedule's history out with many recent backups.
+
+    Backups of another cluster ID never expire. They may be all that is left of that cluster.
     """
-    on_time = [backup for backup in observed.backups if cron.last(backup.at) == backup.at]
+    backups, others = (
+        [backup for backup in group if backup.cluster_id in ("", observed.cluster_id)]
+        for group in (observed.backups, observed.others)
+    )
+    on_time = [backup for backup in backups if cron.last(backup.at) == backup.at]
     regular = {backup.name for backup in on_time}
-    off_time = [backup for backup in observed.backups if backup.name not in regular]
+    off_time = [backup for backup in backups if backup.name not in regular]
     expired: list[tuple[ScheduledBackup, str]] = []
     counted: list[ScheduledBackup] = []
-    for rank in (on_time, off_time, observed.others):
+    for rank in (on_time, off_time, others):
         counted += rank
         candidates = backups_to_delete(counted, retention, observed.in_use, now)
         expired += (each for each in candidates if each[0] in rank)

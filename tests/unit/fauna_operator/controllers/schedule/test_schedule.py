@@ -450,3 +450,21 @@ def test_recreated_base_backup_keeps_its_place_in_the_retention_order() -> None:
     asyncio.run(scenario.advance(HOUR))
 
     assert backup_names(1, 2) == sorted(scenario.backups())
+
+
+@pytest.mark.parametrize("protection", ["other cluster ID", "Retain"])
+def test_retention_never_deletes_protected_data(protection: str) -> None:
+    env = with_schedule(new_environment(), immediate=True, retention={"keepLast": 3})
+    scenario = Scenario(env)
+    asyncio.run(scenario.advance(2 * HOUR + 600))
+    protected = set(env.store)
+    for (kind, *_), item in env.objects.items():
+        if kind == "FaunaBackup" and protection == "Retain":
+            item["spec"]["deletionPolicy"] = "Retain"
+        elif kind == "FaunaBackup":
+            item["status"]["clusterID"] = "0a" * 16
+
+    asyncio.run(scenario.advance(4 * HOUR))
+
+    assert protected <= set(env.store)
+    assert (3, 6) == (len(protected), len(env.store))
