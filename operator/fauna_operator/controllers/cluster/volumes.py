@@ -78,6 +78,22 @@ def in_use(desired: Desired, observed: Observed) -> list[Pvc]:
     return [pvc for pvc in pvcs if pvc.cluster_uid == desired.uid and not pvc.quarantined]
 
 
+def emptied_members(observed: Observed) -> list[int]:
+    """Return the IDs of the members whose volume no longer holds the directory they joined with.
+
+    A member on an empty volume waits, or creates a new directory and exits when its peers refuse it.
+    """
+
+    def is_emptied(pvc: Pvc) -> bool:
+        response, pod = observed.responses.get(pvc.member_id), observed.pod(pvc.member_id)
+        if response is not None:
+            return response.state == "waiting" or response.nonce not in (pvc.nonce, None)
+        return pod is not None and not pod.ready and pod.exit_reason == "wrong-nonce"
+
+    pvcs = observed.inventory.pvcs
+    return [pvc.member_id for pvc in pvcs if pvc.nonce and not pvc.quarantined and is_emptied(pvc)]
+
+
 def has_wrong_class(desired: Desired, pvc: Pvc) -> bool:
     """Return whether a PVC conflicts with `spec.storage.storageClassName`.
 

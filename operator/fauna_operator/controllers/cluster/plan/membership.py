@@ -16,6 +16,7 @@ import msgspec
 
 from fauna_operator.controllers.cluster.plan.scheduling import unschedulable_reason
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.volumes import emptied_members
 from fauna_operator.model import Peer
 from fauna_operator.model.actions import (
     ChangeMembership,
@@ -49,12 +50,7 @@ def require_leader(view: View) -> Outcome:
     """End planning unless a leader has reported the committed configuration."""
     if view.observed.configuration is not None:
         return NOTHING
-    emptied = [
-        pvc.member_id
-        for pvc in view.observed.inventory.pvcs
-        if pvc.nonce and not pvc.quarantined and _is_waiting(view, pvc.member_id)
-    ]
-    if emptied:
+    if emptied := emptied_members(view.observed):
         return Outcome.stop(
             "VolumeLost",
             f"the volumes of members {emptied} are empty and quorum is lost; restore from a "
@@ -68,11 +64,6 @@ def require_leader(view: View) -> Outcome:
         "no member reports a committed Raft configuration"
         + (f"; unreachable members: {errors}" if errors else "; an election may be in progress"),
     )
-
-
-def _is_waiting(view: View, member_id: int) -> bool:
-    response = view.observed.responses.get(member_id)
-    return response is not None and response.state == "waiting"
 
 
 def await_pending_change(view: View) -> Outcome:

@@ -9,7 +9,11 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
-from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
+from fauna_operator.controllers.cluster.volumes import (
+    emptied_members,
+    space_shortage,
+    volumes_ready,
+)
 from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition, readiness
 from fauna_operator.model.dates import iso
@@ -93,6 +97,8 @@ def condition_states(
     operation = OPERATION_REASONS.get(
         current_operation(desired, observed, plan, now).get("type", "")
     )
+    if operation == "Bootstrapping" and _is_restored(observed):
+        operation = "Restoring"
     blocked = (*_refusal_being_retried(observed, plan), *blocked)
     available = _hibernation(desired, observed, plan) or _available(desired, observed)
     ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
@@ -139,7 +145,7 @@ def phase(desired: Desired, states: Mapping[str, ConditionState]) -> str:
         return "Terminating"
     if desired.spec.paused:
         return "Paused"
-    if progressing == "True" and progress_reason == "Restoring":
+    if available_reason == "Restoring" or (progressing, progress_reason) == ("True", "Restoring"):
         return "Recovering"
     if available != "True":
         return "QuorumLost" if available_reason in ("QuorumLost", "NoLeader") else available_reason
@@ -215,7 +221,8 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
     if leader is not None and config is not None:
         voters = len(config.voters)
         if not leader.open:
-            return "False", "Bootstrapping", f"{voters} of {desired.spec.voters} voters have joined"
+            reason = "Restoring" if _is_restored(observed) else "Bootstrapping"
+            return "False", reason, f"{voters} of {desired.spec.voters} voters have joined"
         if leader.writes not in ("all", None):
             refused = "all writes" if leader.writes == "none" else "writes other than deletions"
             _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
@@ -227,6 +234,12 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
     if identity is None or not identity.bootstrapped:
         return "False", "Bootstrapping", _bootstrap_message(desired, observed)
     return _available_without_leader(desired, observed)
+
+
+def _is_restored(observed: Observed) -> bool:
+    """Return whether the current incarnation started from a backup, a survivor or a copy."""
+    identity = observed.status_identity
+    return identity is not None and identity.restore_origin is not None
 
 
 def _bootstrap_message(desired: Desired, observed: Observed) -> str:
@@ -243,6 +256,7 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
     previous, elapsed_s = find_condition(observed.status, "Available"), observed.since_leader_s
     voters = int(observed.status.get("voters", desired.spec.voters))
     members = {key for key, response in observed.responses.items() if response.state == "member"}
+    members -= set(emptied_members(observed))
     running = members | {pod.member_id for pod in observed.inventory.pods if pod.ready}
     electing = elapsed_s is not None and elapsed_s < ELECTION_S_MAX
     if previous and electing and len(running) >= quorum(voters):

@@ -176,6 +176,7 @@ def _member_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Itera
             yield Event("MemberCannotStart", member["problem"], warning=True)
         if state == "Quarantined" and states.get(member["name"]) != "Quarantined":
             message = (
-                f"{member['name']} stopped and will not restart; see kubectl logs for the cause"
+                f"{member['name']} exits at every start, because its data directory is damaged or "
+                "is not the one that it joined with; see kubectl logs --previous for the cause"
             )
             yield Event("MemberQuarantined", message, warning=True)
