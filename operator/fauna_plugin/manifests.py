@@ -92,6 +92,11 @@ def restore_to_new(name: str, source: Manifest, cluster: str, spec: Manifest) ->
 def copied_spec(cluster: Object) -> Manifest:
     """Return the part of a FaunaCluster's spec that a new cluster inherits."""
     spec = {key: value for key, value in cluster["spec"].items() if key not in NOT_COPIED}
+    if services := spec.get("services"):  # an annotation may claim the original's DNS name or IP
+        spec["services"] = {
+            name: {key: value for key, value in service.items() if key != "annotations"}
+            for name, service in services.items()
+        }
     if size := (cluster.get("status") or {}).get("volumeSize"):  # includes automatic growth
         spec["storage"] = {**spec["storage"], "size": size}
     return spec

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 from fauna_plugin import listing, waiting
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
+from fauna_plugin.manifests import copied_spec
 from fauna_plugin.namespaces import finish_namespace_deletion, rebind_volumes
 
 Object = dict[str, Any]
@@ -138,3 +139,11 @@ def test_wait_reports_a_change_that_no_operator_has_seen(
     first, *later = capsys.readouterr().err.splitlines()
     assert "no operator" not in first
     assert is_advised == ("no operator has seen" in str(later))
+
+
+def test_new_cluster_does_not_inherit_service_annotations() -> None:
+    services = {"client": {"type": "LoadBalancer", "annotations": {"hostname": "db.example.com"}}}
+
+    spec = copied_spec({"spec": {"services": services}})
+
+    assert {"client": {"type": "LoadBalancer"}} == spec["services"]

@@ -304,6 +304,13 @@ def _conflict(view: View, found: dict[Pvc, Inspection]) -> str:
         return f"they hold different histories of incarnation {latest}: " + ", ".join(
             f"{pvc.name} (UID {pvc.uid}) has {salt[:8]}" for pvc, salt in salts.items()
         )
+    newest = next(iter(salts))
+    if len(salts) == 1 < len(found) and newest.identity is None:
+        return (
+            f"only {newest.name} (UID {newest.uid}) has incarnation {latest}, so it may hold a "
+            "restore that was cancelled and be older than "
+            + ", ".join(f"{pvc.name} (UID {pvc.uid})" for pvc in found if pvc is not newest)
+        )
     return ""
 
 
