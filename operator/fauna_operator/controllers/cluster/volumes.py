@@ -81,7 +81,7 @@ def in_use(desired: Desired, observed: Observed) -> list[Pvc]:
 def emptied_members(observed: Observed) -> list[int]:
     """Return the IDs of the members whose volume no longer holds the directory they joined with.
 
-    A member on an empty volume waits, or creates a new directory and exits when its peers refuse it.
+    A member on an empty volume waits, or creates a new directory that its peers refuse.
     """
 
     def is_emptied(pvc: Pvc) -> bool:

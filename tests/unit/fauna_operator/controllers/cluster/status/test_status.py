@@ -7,6 +7,7 @@ import pytest
 
 from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.status.status import status
+from fauna_operator.controllers.cluster.volumes import emptied_members
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -27,6 +28,7 @@ from fauna_operator.model import (
     Pod,
     Progress,
     Pvc,
+    RestoreOrigin,
     TransferLeadership,
 )
 
@@ -374,3 +376,26 @@ def test_pvc_that_is_quarantined_indefinitely_has_no_deletion_time() -> None:
         {"name": "data-orders-4"},
         {"name": "data-orders-5", "deleteAfter": "2027-01-15T08:00:00Z"},
     ] == found["quarantinedVolumes"]
+
+
+@pytest.mark.parametrize("state", ["waiting", "member", "exited"])
+def test_members_on_emptied_volumes_do_not_count_towards_a_quorum(state: str) -> None:
+    responses = {n: MemberResponse(state, ID, 1, n, nonce="new") for n in (2, 3)}
+    responses = {} if state == "exited" else responses
+    responses[1] = MemberResponse("member", ID, 1, 1, nonce="n1")
+    pvcs = tuple(Pvc(n, f"data-orders-{n}", f"c{n}", "1", nonce=f"n{n}") for n in (1, 2, 3))
+    pods = tuple(Pod(n, f"orders-{n}", f"p{n}", "1", exit_reason="wrong-nonce") for n in (2, 3))
+    observation = observed(responses=responses, inventory=Inventory(pods=pods, pvcs=pvcs, ca=CA))
+
+    assert [2, 3] == emptied_members(observation)
+    assert ("False", "QuorumLost") == condition(status_for(observation), "Available")
+
+
+def test_restored_cluster_does_not_report_bootstrapping() -> None:
+    origin = RestoreOrigin("back", "r1", 1, 1, from_survivor=False)
+    identity = msgspec.structs.replace(IDENTITY, restore_origin=origin)
+
+    found = status_for(observed(writes_enabled=False, status_identity=identity))
+
+    assert ("False", "Restoring") == condition(found, "Available")
+    assert "Recovering" == found["phase"]
