@@ -532,3 +532,13 @@ def test_restore_whose_cluster_is_deleted_after_the_point_of_no_return_says_so()
     run(env)
 
     assert "volumes hold the restored data" in restore_status(env, "back")["message"]
+
+
+def test_lone_unlabelled_copy_of_a_newer_incarnation_is_not_preferred() -> None:
+    """It may hold a restore that was cancelled before its point of no return."""
+    env = copies("bare snapshots")
+    disk(env, 2).incarnation += 1
+
+    run(env)
+
+    assert ("False", "InconsistentVolumes") == conditions(env)["Ready"]
