@@ -2,7 +2,7 @@
 
 from fauna_operator.clients.kube import CLOCK_SKEW_S_MAX, KubernetesReader
 from fauna_operator.clients.lookups import active_restores
-from fauna_operator.controllers.schedule.cron import MINUTE_S
+from fauna_operator.controllers.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names

@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from fauna_operator.controllers.schedule.cron import MINUTE_S, CronSchedule, InvalidSchedule
+from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.retention import (
     Retention,
     ScheduledBackup,

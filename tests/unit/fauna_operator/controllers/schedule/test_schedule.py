@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
-from fauna_operator.controllers.schedule.cron import CronSchedule, InvalidSchedule
+from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.controllers.schedule.retention import (
     Retention,
