@@ -853,6 +853,37 @@ spec:
                       default: 15
                       minimum: 0
                       maximum: 3600
+                maintenanceWindow:
+                  description: >-
+                    The recurring period in which the operator may restart working members for a
+                    rolling update. Repairs, rollbacks and `restartedAt` do not wait for it.
+                  type: object
+                  properties:
+                    schedule:
+                      description: >-
+                        When the window opens: a cron expression with five fields (minute, hour,
+                        day of month, month and day of week), or a macro such as `@weekly`. If
+                        omitted, members are restarted at any time.
+                      type: string
+                      maxLength: 128
+                      pattern: ^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|\S+( +\S+){4})$
+                    duration:
+                      description: >-
+                        How long the window stays open. The minimum is `1m`. An update that is not
+                        complete by then continues in the next window.
+                      type: string
+                      default: 4h
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: self.matches('^([0-9]{1,5}[hms])+$') && duration(self) >= duration('1m')
+                          message: use at least 1m, with the units h, m and s, such as 1h30m
+                    timeZone:
+                      description: The IANA time zone of the schedule, such as `Europe/Zurich`.
+                      type: string
+                      default: Etc/UTC
+                      minLength: 1
+                      maxLength: 64
                 bootstrap:
                   description: >-
                     The initial data of the cluster. If omitted, the cluster starts empty. Existing
@@ -1625,6 +1656,28 @@ spec:
                 restartedAt:
                   description: The last value of `spec.restartedAt`, even if that has been removed.
                   type: string
+                nextMaintenanceWindow:
+                  description: When the next maintenance window opens, if the spec has one.
+                  type: string
+                  format: date-time
+                upgrade:
+                  description: >-
+                    The rolling update that an operator upgrade has caused, from the cluster's turn
+                    until all members are stable.
+                  type: object
+                  properties:
+                    template:
+                      description: The hash of the new pod template.
+                      type: string
+                    state:
+                      description: >-
+                        `Rolling` while the cluster has its turn, `Suspended` while it waits for
+                        another, or `Failed`, which halts the upgrade of the other clusters.
+                      type: string
+                    startedAt:
+                      description: When the cluster's latest turn began.
+                      type: string
+                      format: date-time
                 restoreOrigin:
                   description: >-
                     How the current incarnation started, if a FaunaRestore or a copied volume

@@ -10,6 +10,9 @@ memberImage:
   tag: ""
 allowedImages: []
 allowedEndpoints: []
+upgrades:
+  maxConcurrent: 2
+  haltOnFailure: true
 replicas: 2
 watchNamespaces: []
 watchAllNamespaces: false

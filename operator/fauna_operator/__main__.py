@@ -20,7 +20,7 @@ from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import DEFAULT_IMAGE
-from fauna_operator.policy import OperatorPolicy
+from fauna_operator.policy import UPGRADES_MAX, OperatorPolicy
 from fauna_operator.render.network_policy import OPERATOR_NAMESPACE, network_policy_name
 from fauna_operator.runtime.log import JsonFormatter, TextFormatter
 from fauna_operator.settings import Settings, default_kubeconfig, identity
@@ -74,6 +74,17 @@ def main() -> None:
     help="Endpoint that backup stores may have. May be repeated. Default: any endpoint.",
 )
 @click.option(
+    "--max-concurrent-upgrades",
+    default=UPGRADES_MAX,
+    show_default=True,
+    help="Clusters that restart their members at the same time after an operator upgrade.",
+)
+@click.option(
+    "--continue-failed-upgrades",
+    is_flag=True,
+    help="Upgrade further clusters even though the upgrade of one has failed.",
+)
+@click.option(
     "--health-port",
     default=8080,
     show_default=True,
@@ -90,6 +101,8 @@ def run(
     member_image: str,
     allowed_image: tuple[str, ...],
     allowed_endpoint: tuple[str, ...],
+    max_concurrent_upgrades: int,
+    continue_failed_upgrades: bool,
     health_port: int,
     log_format: str,
     verbose: bool,
@@ -109,6 +122,8 @@ def run(
         allowed_images=allowed_image,
         allowed_endpoints=allowed_endpoint,
         pod_namespace=os.environ.get("POD_NAMESPACE", ""),
+        upgrades_max=max_concurrent_upgrades,
+        halts_upgrades=not continue_failed_upgrades,
         health_port=health_port,
         log_format=log_format,
     )

@@ -5,6 +5,8 @@ import msgspec
 from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.render.restrictions import Restrictions
 
+UPGRADES_MAX = 2
+
 
 class OperatorPolicy(msgspec.Struct, frozen=True):
     """The administrator's settings for all resources. It is built once, at startup."""
@@ -12,6 +14,8 @@ class OperatorPolicy(msgspec.Struct, frozen=True):
     member_image: str = DEFAULT_IMAGE  # "repository:tag", for the parts that `spec.image` omits
     restrictions: Restrictions = Restrictions()
     namespace: str = ""  # of the operator's pod; "" if it runs outside Kubernetes
+    upgrades_max: int = UPGRADES_MAX  # clusters that roll at the same time after an upgrade
+    halts_upgrades: bool = True  # no upgrade begins while that of another cluster has failed
 
 
 DEFAULT_POLICY = OperatorPolicy()  # that of an operator that is started without options

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fauna_operator.model.desired import DEFAULT_IMAGE
-from fauna_operator.policy import OperatorPolicy
+from fauna_operator.policy import UPGRADES_MAX, OperatorPolicy
 from fauna_operator.render.restrictions import Restrictions
 
 
@@ -25,6 +25,8 @@ class Settings:
     allowed_images: tuple[str, ...] = ()  # patterns; empty means all
     allowed_endpoints: tuple[str, ...] = ()  # patterns; empty means all
     pod_namespace: str = ""  # "" outside Kubernetes
+    upgrades_max: int = UPGRADES_MAX
+    halts_upgrades: bool = True
     health_port: int = 8080
     log_format: str = "text"  # "text" or "json"
 
@@ -33,7 +35,13 @@ class Settings:
         """The settings that the controllers need. The member image is always allowed."""
         images = (self.member_image, *self.allowed_images) if self.allowed_images else ()
         restrictions = Restrictions(images, self.allowed_endpoints)
-        return OperatorPolicy(self.member_image, restrictions, self.pod_namespace)
+        return OperatorPolicy(
+            self.member_image,
+            restrictions,
+            self.pod_namespace,
+            self.upgrades_max,
+            self.halts_upgrades,
+        )
 
     def problems(self) -> list[str]:
         """Return one message for each invalid setting, or [] if all are valid."""
@@ -52,6 +60,8 @@ class Settings:
             for each in self.allowed_images
             if not re.fullmatch(r"\S+", each)
         ]
+        if self.upgrades_max < 0:
+            problems.append(f"--max-concurrent-upgrades must be 0 or more, not {self.upgrades_max}")
         if not 0 <= self.health_port <= 65535:
             problems.append(f"--health-port must be between 0 and 65535, not {self.health_port}")
         if self.kubeconfig is not None and not os.path.exists(self.kubeconfig):  # noqa: PTH110

@@ -21,6 +21,7 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "Paused": "False",
     "Hibernated": "False",
     "DrainBlocked": "False",
+    "UpdatePending": "True",  # not a problem, so it has a block of its own
 }
 TERMINAL_PHASES = ("Completed", "Failed")
 RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
@@ -44,6 +45,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     if operation := status.get("operation"):
         parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
+    if update := _condition(cluster, "UpdatePending"):
+        yield from _block("Pending update", [f"{update['reason']}: {update['message']}"])
     if rotation := status.get("tls", {}).get("rotation"):
         yield from _block("CA rotation", _ca_rotation(rotation))
     pending = [

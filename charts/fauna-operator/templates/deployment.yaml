@@ -52,6 +52,10 @@ spec:
             {{- range .Values.allowedEndpoints }}
             - {{ printf "--allowed-endpoint=%s" . | quote }}
             {{- end }}
+            - --max-concurrent-upgrades={{ .Values.upgrades.maxConcurrent }}
+            {{- if not .Values.upgrades.haltOnFailure }}
+            - --continue-failed-upgrades
+            {{- end }}
             - --lease-name={{ .Release.Name }}
             {{- range without (splitList "," (include "fauna-operator.namespaces" .)) "" }}
             - --namespace={{ . }}

@@ -17,6 +17,7 @@ from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
+from fauna_operator.controllers.cluster.fleet import Fleet
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
@@ -82,7 +83,9 @@ async def _run_term(
             await lease.acquire()
             log.info("leading as %s", settings.identity)
             metrics.is_leader = True
-            queue = _work_queue(kube, admin_session, metrics, changes, settings.policy)
+            queue = _work_queue(
+                kube, admin_session, metrics, changes, settings.policy, namespaces=namespaces
+            )
             monitor = WatchMonitor(watchdog, metrics, namespaces)
             handler = EventHandler(queue, changes)
             group.create_task(lease.hold())
@@ -114,9 +117,12 @@ def _work_queue(
     metrics: Metrics,
     changes: ChangeTracker,
     policy: OperatorPolicy,
+    *,
+    namespaces: tuple[str, ...] = ("",),
 ) -> WorkQueue:
     """Return a work queue with all controllers registered."""
     locks, clock = ClusterLocks(), SteadyClock()
+    fleet = Fleet(kube, namespaces, policy)
     queue: WorkQueue = WorkQueue(
         {
             "FaunaCluster": lambda key: ClusterReconciler(
@@ -126,6 +132,7 @@ def _work_queue(
                 metrics,
                 wall_clock=clock,
                 changes=changes,
+                fleet=fleet,
                 policy=policy,
             ),
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),

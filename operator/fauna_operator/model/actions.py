@@ -13,7 +13,7 @@ from typing import Literal
 import msgspec
 
 from fauna_operator.model.identity import ClusterIdentity
-from fauna_operator.model.objects import Manifest
+from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.observed import ConfigurationId
 from fauna_operator.model.restores import RestoreRequest, RestoreStatus
 from fauna_operator.model.root_secrets import RootSecretSet
@@ -284,6 +284,33 @@ class Blocked(msgspec.Struct, frozen=True):
         return f"{self.reason}: {self.message}"
 
 
+class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
+    """The `status.upgrade` of a cluster that has had its turn after an operator upgrade."""
+
+    template: str  # hash of the new pod template
+    state: str  # "Rolling", "Suspended" or "Failed"
+    started_at: str  # the start of its latest turn
+
+    @classmethod
+    def from_status(cls, status: Object) -> "Upgrade | None":
+        """Return the upgrade in a FaunaCluster's status, or None if it has no valid one."""
+        try:
+            return msgspec.convert(status.get("upgrade"), cls)
+        except msgspec.ValidationError:
+            return None
+
+
+class Staging(msgspec.Struct, frozen=True):
+    """What the planned restarts of a cluster wait for. Waiting is not a fault, unlike `Blocked`."""
+
+    reason: str = ""  # of the condition UpdatePending; "" if no restart is waiting
+    message: str = ""
+    upgrade: Upgrade | None = None
+    keeps_template: bool = False  # an upgrade has not begun, so new pods get the previous template
+    next_window: str = ""  # when the next maintenance window opens; "" without a window
+    window_error: str = ""  # why the maintenance window is invalid
+
+
 class Plan(msgspec.Struct, frozen=True):
     """The result of planning: the actions to perform, their rule, and any blockers."""
 
@@ -293,6 +320,7 @@ class Plan(msgspec.Struct, frozen=True):
     operation_type: str = ""  # the `status.operation.type` that the actions belong to, if any
     progress_reason: str = ""  # the Progressing reason for the actions; "" for routine maintenance
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
+    staging: Staging = Staging()
 
     def __str__(self) -> str:
         lines = [f"{self.rule}: {action}" for action in self.actions]

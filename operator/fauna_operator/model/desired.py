@@ -227,6 +227,14 @@ class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):
     allow_remove_first: bool = False  # remove a member first if its successor has no node
 
 
+class MaintenanceWindow(msgspec.Struct, frozen=True, rename="camel"):
+    """The recurring period to which planned restarts are restricted."""
+
+    schedule: str = ""  # a cron expression for its start; "" allows restarts at any time
+    duration: str = "4h"
+    time_zone: str = "Etc/UTC"
+
+
 class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
     """The backup from which to create the cluster. See `ExternalBackup` for the defaults."""
 
@@ -274,6 +282,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     tls: Tls = Tls()
     self_healing: SelfHealing = SelfHealing()
     update_strategy: UpdateStrategy = UpdateStrategy()
+    maintenance_window: MaintenanceWindow = MaintenanceWindow()
     bootstrap: Bootstrap = Bootstrap()
     backup: Backups = Backups()
     paused: bool = False
@@ -306,7 +315,10 @@ def parse_spec(fields: Mapping[str, Any], default_image: str) -> Spec:
             f"the spec of the FaunaCluster has more than {SPEC_VALUES_MAX:,} values or "
             f"{SPEC_DEPTH_MAX} levels of nesting; make it smaller"
         )
-    spec, given = msgspec.convert(fields, Spec), fields.get("image", {})
+    return _with_image(msgspec.convert(fields, Spec), fields.get("image", {}), default_image)
+
+
+def _with_image(spec: Spec, given: Mapping[str, Any], default_image: str) -> Spec:
     repository, _, tag = default_image.rpartition(":")
     image = msgspec.structs.replace(
         spec.image, repository=given.get("repository", repository), tag=given.get("tag", tag)
@@ -324,6 +336,7 @@ class Desired(msgspec.Struct, frozen=True):
     spec: Spec
     deleting: bool = False
     annotations: Mapping[str, str] = {}
+    given_image: Mapping[str, Any] = {}  # `spec.image` without the operator's default
 
     @classmethod
     def from_resource(
@@ -356,7 +369,13 @@ class Desired(msgspec.Struct, frozen=True):
             spec=spec,
             deleting="deletionTimestamp" in metadata,
             annotations=metadata.get("annotations") or {},
+            given_image=resource.get("spec", {}).get("image", {}),
         )
+
+    def with_default_image(self, default_image: str) -> "Desired":
+        """Return the state that an operator with another default image would desire."""
+        spec = _with_image(self.spec, self.given_image, default_image)
+        return msgspec.structs.replace(self, spec=spec)
 
     def member(self, member_id: int) -> str:
         """Return the name of a member and of its pod."""

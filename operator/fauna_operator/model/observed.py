@@ -18,7 +18,7 @@ from fauna_operator.model.certificates import (
     CertificateUser,
     LoadedCertificates,
 )
-from fauna_operator.model.desired import Spec
+from fauna_operator.model.desired import DEFAULT_IMAGE, Spec
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
@@ -263,6 +263,14 @@ class TemplateHistory(msgspec.Struct, frozen=True):
     # The cluster's feature level when `good` was recorded. A rollback is impossible once the level
     # has risen above it.
     feature_level: int = 1
+    default_image: str = DEFAULT_IMAGE  # the operator's default image when `good` was recorded
+
+
+class OtherUpgrades(msgspec.Struct, frozen=True):
+    """The effect that the upgrades of all other clusters have on this one."""
+
+    has_room: bool = False  # one more cluster may begin its upgrade
+    halted: bool = False  # an upgrade has failed, so none may begin
 
 
 class UnclaimedVolume(msgspec.Struct, frozen=True):
@@ -335,6 +343,7 @@ class Observed(msgspec.Struct, frozen=True):
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod
+    other_upgrades: OtherUpgrades = OtherUpgrades()
     new_cluster_id: str = ""  # 32 random hex digits, used only if the cluster has no ID yet
 
     @property

@@ -18,6 +18,7 @@ def template_config_map(desired: Desired, history: TemplateHistory) -> Manifest:
         "good": history.good,
         "spec": msgspec.json.encode(history.spec).decode(),
         "featureLevel": str(history.feature_level),
+        "defaultImage": history.default_image,
     }
     if history.failed:
         data["failed"] = history.failed
@@ -48,4 +49,5 @@ def parse_template_history(config_map: Object | None, desired: Desired) -> Templ
         spec,
         str(data.get("failed", "")),
         decimal(str(data.get("featureLevel"))) or 1,
+        str(data.get("defaultImage", "")),
     )

@@ -27,6 +27,7 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
 from fauna_operator.controllers.cluster.event_recorder import EventRecorder
+from fauna_operator.controllers.cluster.fleet import Fleet
 from fauna_operator.controllers.cluster.observe.observe import (
     is_leader_unchanged,
     observe,
@@ -35,6 +36,7 @@ from fauna_operator.controllers.cluster.observe.observe import (
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
+from fauna_operator.controllers.cluster.plan.staging import QUEUED
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import UNOBSERVED, status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale
@@ -86,10 +88,12 @@ class ClusterReconciler(Reconciler):
         clock: Callable[[], float] = time.monotonic,
         wall_clock: Callable[[], float] | None = None,
         changes: ChangeTracker | None = None,
+        fleet: Fleet | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
         self._changes = changes
+        self._fleet = fleet or Fleet(self._kube, (self._namespace,), policy)
         self._cached: CachedObservation | None = None
         self._due_at_s = 0.0  # until then, a poll of the leader can stand in for a reconcile
         self._clock = clock
@@ -111,7 +115,8 @@ class ClusterReconciler(Reconciler):
         self._metrics.record_duration(self._key, seconds, error)
 
     async def close(self) -> None:
-        """Remove this cluster's metrics."""
+        """Remove this cluster's metrics, and its upgrade from the fleet."""
+        self._fleet.forget(self._key)
         self._metrics.forget(self._key)
 
     async def reconcile(self) -> float | None:
@@ -151,7 +156,7 @@ class ClusterReconciler(Reconciler):
         now = self._now()
         raw = await self._observe(resource, desired, now)
         observed = self._timers.update(raw, self._clock())
-        decision = plan(desired, observed, now, self._policy)
+        decision = await self._plan(desired, observed, now)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
         self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
         writer = self._writer_for(resource)
@@ -180,6 +185,21 @@ class ClusterReconciler(Reconciler):
                 ttl_s = IDLE_S - requeue_after_s
             self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
         return requeue_after_s
+
+    async def _plan(self, desired: Desired, observed: Observed, now: float) -> Plan:
+        """Plan with the upgrades of the other clusters in view, and record this cluster's."""
+
+        def decide() -> Plan:
+            others = self._fleet.others(self._key, now)
+            complete = msgspec.structs.replace(observed, other_upgrades=others)
+            return plan(desired, complete, now, self._policy)
+
+        decision = decide()
+        if decision.staging.reason == QUEUED:
+            await self._fleet.refresh(now)
+            decision = decide()
+        self._fleet.record(self._key, decision.staging.upgrade, now)
+        return decision
 
     async def _observe(self, resource: Object, desired: Desired, now: float) -> Observed:
         """Read the cluster's state. If that keeps failing, withdraw what the status claims."""
@@ -242,7 +262,7 @@ class ClusterReconciler(Reconciler):
         now = self._now()
         raw = await requery_members(self._members, cached.desired, cached.observed, now)
         observed = self._timers.update(raw, self._clock())
-        decision = plan(cached.desired, observed, now, self._policy)
+        decision = await self._plan(cached.desired, observed, now)
         old_status: Object = cached.resource.get("status") or {}
         if (
             decision.actions

@@ -119,6 +119,7 @@ RULES = (
     Rule("replace_members", replacement.replace_members, "ReplaceMember", "Replacing"),
     Rule("scale_voters", membership.scale_voters, "AddMember", "Scaling"),
     Rule("scale_read_replicas", membership.scale_read_replicas, "AddMember", "Scaling"),
+    Rule("report_invalid_window", rollout.report_invalid_window, polls=False),
     Rule("protect_deleted_pvcs", rollout.protect_deleted_pvcs),
     Rule("roll_out", rollout.roll_out, "Rollout", "Updating"),
 )
@@ -132,8 +133,9 @@ def plan(desired: Desired, observed: Observed, now: float, policy: OperatorPolic
         outcome = rule.evaluate(view)
         blockers.extend(outcome.blocked)
         if outcome.actions or any(blocker.final for blocker in outcome.blocked):
-            return rule.to_plan(outcome.actions, tuple(blockers))
-    return Plan((), "", tuple(blockers))
+            step = rule.to_plan(outcome.actions, tuple(blockers))
+            return msgspec.structs.replace(step, staging=view.staging)
+    return Plan((), "", tuple(blockers), staging=view.staging)
 
 
 __all__ = ["RULES", "Rule", "plan"]

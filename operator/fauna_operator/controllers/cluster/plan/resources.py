@@ -138,7 +138,7 @@ def _has_read_replica(view: View) -> bool:
     return view.desired.spec.read_replicas > 0 and any(
         pod.role == "learner"
         and pod.is_in_service
-        and pod.template_hash == target_hash
+        and (pod.template_hash == target_hash or bool(view.staging.reason))
         and (
             configuration is None or (pod.member_id in learners and view.in_contact(pod.member_id))
         )

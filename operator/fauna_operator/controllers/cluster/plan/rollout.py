@@ -2,7 +2,7 @@
 
 Pods are updated one at a time: broken pods and members that are behind first, then learners, then
 followers, and the leader last. The next pod is deleted only after the previous one has caught up
-and has been Ready for `minReadySeconds`.
+and has been Ready for `minReadySeconds`. `staging.py` decides when planned restarts may begin.
 
 If a member does not become Ready in time, the rollout stops. The time that it spends catching up
 does not count. The template is recorded as failed and that member returns to the last good
@@ -21,6 +21,7 @@ from fauna_operator.controllers.cluster.plan.scheduling import (
     is_new,
     unschedulable_reason,
 )
+from fauna_operator.controllers.cluster.plan.staging import INVALID_WINDOW
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
@@ -42,6 +43,12 @@ def report_invalid_templates(view: View) -> Outcome:
     return Outcome.note(reason, f"{error} (running pods are not changed)")
 
 
+def report_invalid_window(view: View) -> Outcome:
+    """Report a maintenance window that can never open."""
+    error = view.staging.window_error
+    return Outcome.note(INVALID_WINDOW, error) if error else NOTHING
+
+
 def detect_failed_rollout(view: View) -> Outcome:
     """Record the desired template as failed if it was rejected or a member did not become Ready."""
     history = view.observed.inventory.templates
@@ -60,7 +67,7 @@ def detect_failed_rollout(view: View) -> Outcome:
             f"template: {', '.join(remaining) or 'none'}). Correct the spec, or retry with "
             f"`kubectl fauna restart {view.desired.name}`",
         )
-    if history.good in ("", view.desired_hash):
+    if history.good in ("", view.desired_hash) or view.staging.keeps_template:
         return NOTHING
     why = _template_error(view)
     if not why:
@@ -150,6 +157,15 @@ def roll_out(view: View) -> Outcome:
             pod.member_id,
         ),
     )
+    if view.staging.reason and victim.ready:  # a member that is not Ready needs the repair now
+        return NOTHING
+    return _restart(view, victim, target_hash)
+
+
+def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
+    """Delete a pod once the other members are stable and it is not the leader."""
+    leader, voters = view.observed.leader, view.configuration.voters
+    assert leader is not None, "require_leader runs first"
     waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:
         first = waiting[0] if waiting else victim.member_id
@@ -193,17 +209,15 @@ def _record_good_template(view: View) -> Outcome:
     """Record the desired template as good once all members are stable on it."""
     history = view.observed.inventory.templates
     level = _feature_level(view)
-    recorded = (history.good, history.failed, history.feature_level) == (
-        view.desired_hash,
-        "",
-        level,
+    good = TemplateHistory(
+        view.desired_hash, view.desired.spec, "", level, view.policy.member_image
     )
-    if view.template_failed or recorded:
+    recorded = msgspec.structs.replace(history, spec=good.spec) == good
+    if view.template_failed or view.staging.keeps_template or recorded:
         return NOTHING
     members = [p.id for p in view.configuration.members if not unschedulable_reason(view, p.id)]
     if not all(_is_stable(view, member_id) for member_id in members):
         return NOTHING
-    good = TemplateHistory(view.desired_hash, view.desired.spec, feature_level=level)
     return Outcome(
         (RecordTemplate(template_config_map(view.desired, good), "all members are Ready with it"),)
     )

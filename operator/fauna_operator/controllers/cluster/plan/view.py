@@ -12,6 +12,7 @@ from functools import cached_property
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.staging import decide, situation
 from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import (
     Action,
@@ -23,6 +24,7 @@ from fauna_operator.model import (
     Peer,
     Pod,
 )
+from fauna_operator.model.actions import Staging
 from fauna_operator.model.desired import quorum, seconds
 from fauna_operator.model.identity import merge
 from fauna_operator.model.limits import LIST_ITEMS_MAX
@@ -157,11 +159,17 @@ class View:
 
     @cached_property
     def effective_desired(self) -> Desired:
-        """Return the desired state, using the last good spec if the current one is unusable."""
+        """Return the desired state, with the last good spec if the new one fails or must wait."""
         good = self.observed.inventory.templates.spec
-        if good is None or not (self.template_failed or self.spec_unusable):
+        keeps_good = self.template_failed or self.spec_unusable or self.staging.keeps_template
+        if good is None or not keeps_good:
             return self.desired
         return msgspec.structs.replace(self.desired, spec=good)
+
+    @cached_property
+    def staging(self) -> Staging:
+        """Return what the planned restarts wait for."""
+        return decide(situation(self), self.now)
 
     @cached_property
     def desired_hash(self) -> str:
@@ -243,6 +251,7 @@ class View:
         # a replacement would fail the same way
         failing_on_healthy_node = bool(pod.node) and self.node_is_ready(pod)
         rolling = self.observed.inventory.templates.good not in ("", self.desired_hash)
+        rolling = rolling and not self.staging.reason  # which may last for days
         return failing_on_healthy_node or (rolling and pod.template_hash == self.desired_hash)
 
     @cached_property

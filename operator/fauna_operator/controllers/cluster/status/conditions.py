@@ -77,6 +77,7 @@ INTERVENTION_REASONS = PERSISTENT_REASONS | {
     "HibernationBlocked",
     "IdentityMismatch",
     "InconsistentVolumes",
+    "InvalidMaintenanceWindow",
     "NetworkPolicyRefused",
     "RemoveBlocked",
     "ReplaceBlocked",
@@ -130,6 +131,8 @@ def condition_states(
         ),
         **_drain_blocked(desired, observed),
     }
+    if plan.staging.reason:
+        states["UpdatePending"] = "True", plan.staging.reason, plan.staging.message
     if stopped:  # these are unknown for lack of a leader, which is not a fault here
         states |= dict.fromkeys(
             ("QuorumAtRisk", "TopologySatisfied"), ("Unknown", "Hibernated", "")

@@ -63,6 +63,7 @@ def status(
         **_counts(desired, observed),
         "members": _members(desired, observed),
         **({"operation": operation} if operation else {}),
+        **_staging_fields(plan),
         **_restore_fields(desired, observed),
         **root_secret_fields(observed),
         **_watermarks(observed, now),
@@ -93,6 +94,13 @@ def unobserved_status(previous: Status, generation: int, error: Blocked, now: fl
         "phase": UNOBSERVED,
         "conditions": [*conditions(states, entries, generation, now), *kept],
     }
+
+
+def _staging_fields(plan: Plan) -> Status:
+    """Return `upgrade` and `nextMaintenanceWindow`, if they apply."""
+    upgrade = msgspec.to_builtins(plan.staging.upgrade)
+    fields = {"upgrade": upgrade, "nextMaintenanceWindow": plan.staging.next_window}
+    return {key: value for key, value in fields.items() if value}
 
 
 def _restore_fields(desired: Desired, observed: Observed) -> Status:

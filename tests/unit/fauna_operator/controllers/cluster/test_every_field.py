@@ -68,6 +68,8 @@ TEST_VALUES: dict[Field, Any] = {
     ("tls", "caRotation", "publishPeriod"): "24h",
     ("tls", "extraIPAddresses"): ["192.0.2.1"],
     ("updateStrategy", "memberReadyTimeout"): "20m",
+    ("maintenanceWindow", "schedule"): "@weekly",
+    ("maintenanceWindow", "duration"): "1h",
     ("storage", "size"): "1000Gi",
     ("storage", "autoGrow", "limit"): "10Gi",
     ("storage", "volumePolicy", "quarantineFor"): "24h",

@@ -1,0 +1,191 @@
+"""The decision of when a cluster may begin its planned restarts.
+
+Two things can defer a rolling update:
+
+- The maintenance window defers every planned restart, also between two members.
+- An *upgrade*, which is a new pod template that the operator and not the owner has caused, needs a
+  turn. Only a few clusters have one at a time, and none gets one while an upgrade has failed.
+
+A turn is stored in `status.upgrade` before the first restart, so a new operator process knows it.
+
+Invariants:
+- Only a healthy cluster gets a turn, so a fault that existed before never counts as a failure.
+- A cluster that is paused, hibernated, being deleted or outside its window holds no turn.
+- A message contains nothing about another cluster, which may belong to another tenant.
+"""
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
+from fauna_operator.model.actions import Staging, Upgrade
+from fauna_operator.model.dates import iso
+from fauna_operator.model.desired import MaintenanceWindow, Spec, seconds
+from fauna_operator.model.observed import OtherUpgrades
+from fauna_operator.render import template_hash
+
+if TYPE_CHECKING:
+    from fauna_operator.controllers.cluster.plan.view import View
+
+QUEUED = "WaitingForOtherClusters"
+INVALID_WINDOW = "InvalidMaintenanceWindow"
+
+
+class Window(msgspec.Struct, frozen=True):
+    """The state of a maintenance window. The default is that of a cluster without one."""
+
+    is_open: bool = True
+    opens_at: str = ""  # the start of the next window
+    error: str = ""  # why the window is invalid, in which case it never opens
+
+
+class Situation(msgspec.Struct, frozen=True):
+    """The facts about one cluster that `decide` depends on."""
+
+    template: str  # hash of the desired pod template
+    others: OtherUpgrades
+    window: Window = Window()
+    previous: Upgrade | None = None  # from the status
+    is_upgrade: bool = False
+    is_urgent: bool = False  # the change is a repair, or the owner has requested a restart
+    has_old_pods: bool = True
+    has_new_pods: bool = False
+    is_healthy: bool = True
+    is_stopped: bool = False  # paused, hibernated or being deleted
+    has_failed: bool = False  # a member did not become Ready with the desired template
+
+
+def decide(facts: Situation, now: float) -> Staging:
+    """Return what the planned restarts of a cluster wait for, and the state of its upgrade."""
+    turn = facts.previous
+    if turn is not None and not (facts.is_upgrade and turn.template == facts.template):
+        turn = None
+    reason, message = _obstacle(facts, turn)
+    needs_turn = facts.is_upgrade and facts.has_old_pods and not facts.has_failed
+    if needs_turn and not (reason or facts.is_stopped or (turn and turn.state == "Rolling")):
+        turn = Upgrade(facts.template, "Rolling", iso(now))
+    elif turn is not None:
+        state = "Failed" if facts.has_failed else "Suspended" if reason else "Rolling"
+        turn = msgspec.structs.replace(turn, state="Suspended" if facts.is_stopped else state)
+    return Staging(
+        reason,
+        message,
+        turn,
+        keeps_template=facts.is_upgrade and turn is None and not facts.has_new_pods,
+        next_window=facts.window.opens_at,
+        window_error=facts.window.error,
+    )
+
+
+def _obstacle(facts: Situation, turn: Upgrade | None) -> tuple[str, str]:
+    """Return the reason and the message for which the next restart waits, or two empty strings."""
+    window = facts.window
+    if facts.has_failed or facts.is_stopped or not facts.has_old_pods:
+        return "", ""
+    if not window.is_open and not facts.is_urgent:
+        if window.error:
+            return INVALID_WINDOW, window.error
+        return "OutsideMaintenanceWindow", f"the next maintenance window opens at {window.opens_at}"
+    if not facts.is_upgrade or (turn is not None and turn.state == "Rolling"):
+        return "", ""
+    return _obstacle_to_turn(facts)
+
+
+def _obstacle_to_turn(facts: Situation) -> tuple[str, str]:
+    others = facts.others
+    if not facts.is_healthy:
+        return "MembersNotHealthy", "the upgrade begins when all members are healthy"
+    if others.halted:
+        return "UpgradeHalted", (
+            "the upgrade has failed in another cluster; it continues when the operator's "
+            "administrator has resolved that"
+        )
+    if not others.has_room:
+        return QUEUED, "the operator upgrades a few clusters at a time, and this one is waiting"
+    return "", ""
+
+
+def window_state(window: MaintenanceWindow, now: float) -> Window:
+    """Return the state of a maintenance window at `now`, in Unix seconds."""
+    if not window.schedule:
+        return Window()
+    try:
+        schedule = CronSchedule(window.schedule, window.time_zone)
+    except InvalidSchedule as error:
+        return _invalid_window(str(error))
+    last, following = schedule.last(now), schedule.next(now)
+    if following is None:
+        return _invalid_window(f"{window.schedule!r} matches no date")
+    return Window(last is not None and now < last + seconds(window.duration), iso(following))
+
+
+def _invalid_window(why: str) -> Window:
+    error = f"spec.maintenanceWindow is invalid: {why}; planned restarts wait until it is corrected"
+    return Window(is_open=False, error=error)
+
+
+def situation(view: "View") -> Situation:
+    """Collect the facts for `decide`."""
+    desired, observed, spec = view.desired, view.observed, view.desired.spec
+    history, pods = observed.inventory.templates, observed.inventory.pods
+    previous = Upgrade.from_status(observed.status)
+    new_pods = [pod for pod in pods if pod.template_hash == view.desired_hash]
+    # The timers restart with the operator, so a failure lasts until the pod is Ready.
+    had_failed = previous is not None and previous.state == "Failed"
+    is_stuck = any(
+        (had_failed or view.overdue(pod)) and view.node_is_ready(pod)
+        for pod in new_pods
+        if not pod.ready and not pod.unschedulable
+    )
+    is_upgrade = _is_upgrade(view)
+    return Situation(
+        view.desired_hash,
+        observed.other_upgrades,
+        window_state(spec.maintenance_window, view.now),
+        previous,
+        is_upgrade=is_upgrade,
+        is_urgent=not is_upgrade and _is_urgent(view, history.spec),
+        has_old_pods=len(new_pods) < len(pods),
+        has_new_pods=bool(new_pods),
+        is_healthy=_is_healthy(view),
+        is_stopped=spec.paused or spec.hibernated or desired.deleting,
+        has_failed=view.template_failed or (is_upgrade and is_stuck and previous is not None),
+    )
+
+
+def _is_upgrade(view: "View") -> bool:
+    """Return whether the template has changed, although the owner has not changed the pods.
+
+    This release renders both specs, so only the default image has to be taken from the past.
+    """
+    desired, history = view.desired, view.observed.inventory.templates
+    if history.spec is None or history.good == view.desired_hash:
+        return False
+    good = msgspec.structs.replace(desired, spec=history.spec)
+    return template_hash(good) == template_hash(desired.with_default_image(history.default_image))
+
+
+def _is_urgent(view: "View", good: Spec | None) -> bool:
+    """Return whether the owner's change may be a repair, or is an explicit restart."""
+    spec, leader = view.desired.spec, view.observed.leader
+    return (
+        good is None  # the cluster has never been stable
+        or good.restarted_at != spec.restarted_at
+        or (good.tls.mode, good.tls.secret) != (spec.tls.mode, spec.tls.secret)  # may expire
+        or (leader is not None and leader.writes not in ("all", None))  # the disks are full
+    )
+
+
+def _is_healthy(view: "View") -> bool:
+    """Return whether every member works, apart from a learner that is waiting for a node."""
+    configuration = view.observed.configuration
+    if configuration is None or view.spec_unusable or view.observed.restore_requests:
+        return False
+    for peer in configuration.members:
+        pod = view.observed.pod(peer.id)
+        if peer in configuration.learners and (pod is None or pod.unschedulable):
+            continue
+        if pod is None or not pod.ready or pod.deleting or not view.healthy(peer.id):
+            return False
+    return True
