@@ -348,7 +348,7 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                     priorityClassName:
-                      description: The PriorityClass of the member pods.
+                      description: The PriorityClass of the members, the Jobs and the archiver.
                       type: string
                       default: ''
                       maxLength: 253

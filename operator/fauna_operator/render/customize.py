@@ -97,8 +97,23 @@ def pod_template(spec: Spec, kind: str) -> Manifest:
         limit = max(str(cpu), JOB_CPU_MIN, key=quantity)
         container = {"name": CONTAINER, "resources": {"limits": {"cpu": limit}}}
         layers.insert(0, {"spec": {"containers": [container]}})
+    if kind != "member" and (scheduling := _scheduling(spec)):
+        layers.insert(0, {"spec": scheduling})
     template: Manifest = reduce(_merge, layers, {})
     return template
+
+
+def _scheduling(spec: Spec) -> Manifest:
+    """Return the pod fields of `spec.scheduling` that apply to every kind of pod.
+
+    As part of the template, they are also recorded for the Job that deletes a backup.
+    """
+    fields = {
+        "nodeSelector": spec.scheduling.node_selector,
+        "tolerations": list(spec.scheduling.tolerations),
+        "priorityClassName": spec.scheduling.priority_class_name,
+    }
+    return {field: value for field, value in fields.items() if value}
 
 
 def is_customized(spec: Spec, kind: str) -> bool:

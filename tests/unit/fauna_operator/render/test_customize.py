@@ -74,6 +74,18 @@ def test_every_pod_has_a_cpu_limit_if_the_members_have_one(limit: object, inheri
     assert [limit, inherited, inherited, limit, limit, limit, inherited] == limits
 
 
+def test_every_pod_follows_the_scheduling_settings() -> None:
+    scheduling = {
+        "nodeSelector": {"disk": "fast"},
+        "tolerations": [{"key": "database", "operator": "Exists"}],
+        "priorityClassName": "high",
+    }
+    listing = listing_pod(Desired.from_resource(cluster(scheduling=scheduling)).spec, [], 60)
+
+    for name, pod in {**pods(scheduling=scheduling), "listing": listing}.items():
+        assert scheduling == {field: pod["spec"].get(field) for field in scheduling}, name
+
+
 def test_null_group_counts_as_no_group() -> None:
     pod = pods(podTemplates={"all": {"spec": {"securityContext": {"fsGroup": None}}}})["member"]
 

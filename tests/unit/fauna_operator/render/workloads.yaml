@@ -409,7 +409,7 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 8985364a7355, backup: 5ae000600067, delete: 8e6bee18db38, inspect: de83a2c52c48,
+scheduled: {archive: 8985364a7355, backup: 5ae000600067, delete: 52242b53ca09, inspect: de83a2c52c48,
   listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
 templated: {archive: 8e1698360fb7, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
   listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
