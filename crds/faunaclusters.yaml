@@ -353,6 +353,28 @@ spec:
                       default: ''
                       maxLength: 253
                       pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                inheritedMetadata:
+                  description: >-
+                    Labels and annotations for every object that the operator creates for the
+                    cluster, including PVCs and the Secrets of its FaunaDatabases. A change restarts
+                    no member. Malformed entries are ignored, and so are the keys of the operator
+                    and of Kubernetes.
+                  type: object
+                  properties:
+                    labels:
+                      description: The labels to add.
+                      type: object
+                      maxProperties: 32
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                    annotations:
+                      description: The annotations to add.
+                      type: object
+                      maxProperties: 32
+                      additionalProperties:
+                        type: string
+                        maxLength: 1024
                 podTemplates:
                   description: >-
                     Partial pods that are merged into the pods that the operator creates. The key

@@ -274,6 +274,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     resources: Resources = Resources()
     scheduling: Scheduling = Scheduling()
     pod_templates: dict[str, PodTemplate] = {}  # by kind of pod, or "all"
+    inherited_metadata: TemplateMetadata = TemplateMetadata()
     server: Server = Server()
     services: dict[str, ServiceOptions] = {}  # by "client", "read" or "leader"
     cluster_domain: str = "cluster.local"

@@ -98,13 +98,13 @@ class NamespaceGuard:
             )
 
 
-async def require_own_name(kube: KubernetesReader, manifest: Object) -> None:
-    """Raise `NameConflict` if an object that is not the cluster's has the manifest's name."""
+async def require_own_name(kube: KubernetesReader, manifest: Object) -> Object | None:
+    """Return the object with the manifest's name. Raises `NameConflict` if it is unrelated."""
     kind, metadata = manifest["kind"], manifest["metadata"]
     namespace, name = metadata["namespace"], metadata["name"]
     cluster = metadata.get("labels", {}).get(names.CLUSTER)
     if cluster is None:  # a new cluster or a key's Secret, whose planners report conflicts
-        return
+        return None
     if kind == "Pod":  # the operator may list pods, but not get them
         pods = await kube.find(kind, namespace)
         existing = next((pod for pod in pods if pod["metadata"]["name"] == name), None)
@@ -112,6 +112,7 @@ async def require_own_name(kube: KubernetesReader, manifest: Object) -> None:
         existing = await kube.get(kind, namespace, name)
     if existing is not None and not belongs_to_cluster(existing, cluster):
         raise NameConflict(conflict_message(kind, name, cluster))
+    return existing
 
 
 def require_allowed(policy: OperatorPolicy, manifest: Object) -> None:

@@ -20,6 +20,7 @@ from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import creation_failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.runtime.guard import require_allowed, require_own_name
+from fauna_operator.runtime.inheritance import with_inherited
 
 CONTROLLER = "fauna.dev/fauna-operator"
 
@@ -87,6 +88,7 @@ class ResourceWriter:
     async def create(self, manifest: Manifest) -> None:
         """Create an object. Raises `Stale` if it exists, or `NameConflict` if it is not ours."""
         require_allowed(self._policy, manifest)
+        manifest = await self._with_inherited(manifest, None)
         try:
             await self._kube.create(manifest)
         except Stale:
@@ -100,8 +102,8 @@ class ResourceWriter:
     async def apply(self, manifest: Manifest) -> Object:
         """Create or update an object by server-side apply, and return it as it was stored."""
         require_allowed(self._policy, manifest)
-        await require_own_name(self._kube, manifest)
-        return await self._kube.patch(manifest, apply=True)
+        existing = await require_own_name(self._kube, manifest)
+        return await self._kube.patch(await self._with_inherited(manifest, existing), apply=True)
 
     async def patch(self, patch: Manifest) -> None:
         """Send a JSON merge patch. A UID or a resourceVersion in it is a precondition."""
@@ -117,6 +119,17 @@ class ResourceWriter:
         """Write an Event about the resource, ignoring any failure. `now` is in Unix seconds."""
         with suppress(OperatorError):
             await self._kube.create(_event_manifest(self.resource, event, labels, now))
+
+    async def _with_inherited(self, manifest: Manifest, existing: Object | None) -> Manifest:
+        """Add `spec.inheritedMetadata` of the cluster that the object is for, if there is one."""
+        cluster: Object | None = self.resource
+        if self.resource["kind"] != names.KIND:
+            metadata, reference = manifest["metadata"], self.resource["spec"].get("clusterRef", {})
+            name = metadata.get("labels", {}).get(names.CLUSTER) or reference.get("name")
+            cluster = (
+                await self._kube.get(names.KIND, metadata["namespace"], name) if name else None
+            )
+        return with_inherited(manifest, cluster, existing) if cluster else manifest
 
     async def _patch_metadata(self, fields: Object, *, force: bool = False) -> None:
         keys = ("name", "namespace", "uid", *(() if force else ("resourceVersion",)))

@@ -417,7 +417,7 @@ def _merged(live: Manifest, manifest: Manifest) -> Manifest:
             live[key] = value
     if manifest["kind"] == "Secret" and "data" in live:  # null removes a key in a merge patch
         live["data"] = {key: value for key, value in live["data"].items() if value is not None}
-    if manifest["kind"] == "ConfigMap":  # server-side apply removes the keys that are omitted
+    if manifest["kind"] == "ConfigMap" and "data" in manifest:  # an apply removes omitted keys
         live["data"] = copy.deepcopy(manifest["data"])
     return live
 

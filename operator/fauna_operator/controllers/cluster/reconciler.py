@@ -45,6 +45,7 @@ from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
+from fauna_operator.runtime.inheritance import INHERITED, inherited, outdated_patches
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.writer import ResourceWriter
@@ -170,6 +171,8 @@ class ClusterReconciler(Reconciler):
             await self._perform(actor, action, decision.rule)
             await self._events.record_action(writer, desired, action)
         requeue_after_s = self._requeue_after_s(desired, observed, decision)
+        if requeue_after_s > WAITING_S and not (decision.actions or desired.spec.paused):
+            await self._propagate_metadata(writer, observed)
         cacheable = _same_except_watermarks(original, resource) and not (
             observed.restore_requests or decision.actions
         )
@@ -201,10 +204,18 @@ class ClusterReconciler(Reconciler):
         self._fleet.record(self._key, decision.staging.upgrade, now)
         return decision
 
+    async def _propagate_metadata(self, writer: ResourceWriter, observed: Observed) -> None:
+        """Update the inherited labels and annotations, if the cluster has or had any."""
+        objects = observed.inventory.objects.values()
+        had_any = any(INHERITED in each["metadata"].get("annotations", {}) for each in objects)
+        if had_any or any(inherited(writer.resource).values()):
+            for patch in await outdated_patches(self._kube, writer.resource):
+                await writer.patch(patch)
+
     async def _observe(self, resource: Object, desired: Desired, now: float) -> Observed:
         """Read the cluster's state. If that keeps failing, withdraw what the status claims."""
         try:
-            rejections = await self._templates.rejections(desired, self._clock())
+            rejections = await self._templates.rejections(desired, resource, self._clock())
             raw = await observe(self._kube, self._members, resource, desired, now=now)
         except Exception:
             await self._record_failed_observation(resource)

@@ -9,9 +9,11 @@ from contextlib import suppress
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
+from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render.customize import KINDS, is_customized, template_error
 from fauna_operator.render.pods import sample_pod
+from fauna_operator.runtime.inheritance import with_inherited
 
 RETRY_S = 10.0  # a rejection can end without a change of the spec
 
@@ -25,7 +27,7 @@ class TemplateCheck:
         self._checked_at_s = 0.0
         self._rejections: dict[str, str] = {}
 
-    async def rejections(self, desired: Desired, now_s: float) -> dict[str, str]:
+    async def rejections(self, desired: Desired, resource: Object, now_s: float) -> dict[str, str]:
         """Return the error for each kind of pod that the API server rejects.
 
         Raises `Unreachable` if the API server does not respond.
@@ -33,15 +35,15 @@ class TemplateCheck:
         version, spec = (desired.uid, desired.generation), desired.spec
         if version != self._checked or (self._rejections and now_s > self._checked_at_s + RETRY_S):
             kinds = [k for k in KINDS if is_customized(spec, k) and not template_error(spec, k)]
-            errors = {kind: await self._rejection(desired, kind) for kind in kinds}
+            errors = {kind: await self._rejection(desired, resource, kind) for kind in kinds}
             self._rejections = {kind: error for kind, error in errors.items() if error}
             self._checked, self._checked_at_s = version, now_s
         return self._rejections
 
-    async def _rejection(self, desired: Desired, kind: str) -> str:
+    async def _rejection(self, desired: Desired, resource: Object, kind: str) -> str:
         try:
             with suppress(Stale):
-                await self._kube.dry_run(sample_pod(desired, kind))
+                await self._kube.dry_run(with_inherited(sample_pod(desired, kind), resource))
         except Refused as refused:
             # The sample is an additional pod, whereas a restarted member reuses its share of the
             # quota. The API server checks the quota last.
