@@ -1,14 +1,18 @@
 """A rolling upgrade to the next version's image, and a restore of a backup from before it."""
 
 import json
+import re
+import shlex
 from pathlib import Path
 
 import pytest
 
+from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.failures import Unavailable
 from devcluster.images import Image, ensure_image
+from devcluster.paths import REPOSITORY
 from devcluster.providers.local.node import Node
 from fauna_client import fql
 from faunadb.backup.manifest import MANIFEST
@@ -95,3 +99,38 @@ def test_upgrade_under_load_and_restore_of_earlier_backup(
         with connect(database) as client:
             assert ["1"] == client.query("Mark.all().map(.id).toArray()")
         assert_documents_intact(database, MEGABYTES)
+
+
+def set_member_image(cluster: Cluster, namespace: str, image: str) -> None:
+    """Restart the operator with another default image. The last of a repeated option counts."""
+    path, where = "/spec/template/spec/containers/0/args/-", ("-n", namespace)
+    options = (f"--member-image={image}", "--max-concurrent-upgrades=1")
+    patch = json.dumps([{"op": "add", "path": path, "value": each} for each in options])
+    operator = f"deployment/{deploy.OPERATOR}"
+    cluster.kubectl("patch", *where, operator, "--type=json", "-p", patch)
+    cluster.kubectl("rollout", "status", *where, operator, "--timeout=120s", seconds_max=130)
+
+
+def test_failed_operator_upgrade_halts_the_other_cluster(
+    kubernetes: Cluster, namespace: str
+) -> None:
+    deploy.install_operator(kubernetes, namespace, replicas=1)
+    set_member_image(kubernetes, namespace, kubernetes.images["faunadb"])
+    fleet = [Topology(deploy.Database(kubernetes, namespace, name)) for name in ("one", "two")]
+    for each in fleet:
+        resource = deploy.manifest(kubernetes, name=each.database.name, replicas=1)
+        del resource["spec"]["image"]
+        each.database.create(resource)
+        each.await_template()
+        each.edit(updateStrategy={"memberReadyTimeout": "1m"})
+    before = [pod_uids(each) for each in fleet]
+
+    set_member_image(kubernetes, namespace, "faunadb:missing")
+    fleet[0].await_true("a halt", lambda: any("UpgradeHalted" in str(t.status()) for t in fleet))
+
+    [waiting] = [each for each in fleet if "upgrade" not in each.status()]
+    assert pod_uids(waiting) in before
+    assert "True" == deploy.condition(waiting.status(), "Ready")
+    page = (REPOSITORY / "docs/how-to/upgrade.md").read_text()
+    [command] = re.findall(r"^kubectl (get faunaclusters -A .*)", page, re.MULTILINE)
+    assert {"Failed", "UpgradeHalted"} <= set(kubernetes.kubectl(*shlex.split(command)).split())
