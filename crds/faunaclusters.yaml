@@ -104,13 +104,14 @@ spec:
               message: the name must not end in -read, -leader or -members, because it could conflict
                 with the Services of another cluster
             - rule: >-
-                (has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)
+                !has(oldSelf.status) || !has(oldSelf.status.clusterID)
+                || (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)
                 || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)
                 ? has(self.spec.bootstrap) && has(self.spec.bootstrap.restore)
                 && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore
                 : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore))
-              message: bootstrap.restore cannot be changed until the cluster is bootstrapped; delete
-                the FaunaCluster and create it again to use another source
+              message: bootstrap.restore cannot be changed while the cluster is being bootstrapped;
+                delete the FaunaCluster and create it again to use another source
           properties:
             apiVersion:
               description: The API group and version of this resource.
@@ -908,11 +909,23 @@ spec:
                       maxLength: 64
                 bootstrap:
                   description: >-
-                    The initial data of the cluster. If omitted, the cluster starts empty. Existing
-                    volumes take precedence and are adopted. Once the cluster is bootstrapped, this
-                    field has no effect and can be removed.
+                    The initial data of the cluster. Existing volumes take precedence and are
+                    adopted. Otherwise `restore` applies if it is set, and `existingBackups` if it is
+                    not. Once the cluster is bootstrapped, this field has no effect.
                   type: object
                   properties:
+                    existingBackups:
+                      description: >-
+                        What a new cluster does if `spec.backup.storage` holds the data of an earlier
+                        cluster with the same namespace and name. `Stop` waits and reports what was
+                        found. `Restore` restores the latest point of the newest such cluster once
+                        that has stopped archiving, and accepts the loss of later writes. With both,
+                        the cluster starts empty if there is no such data, and waits while the store
+                        cannot be read. `Ignore` starts empty without reading the store. The field
+                        can be changed while the cluster waits.
+                      type: string
+                      enum: [Stop, Restore, Ignore]
+                      default: Stop
                     discardVolumes:
                       description: >-
                         Existing volumes that must not be adopted, as cluster IDs or PVC UIDs. They
@@ -1675,6 +1688,28 @@ spec:
                     The subfolder of the backup storage that holds this cluster's backups and log
                     archive. It is set only if the cluster started from copied volumes.
                   type: string
+                bootstrapSource:
+                  description: >-
+                    The point that `spec.bootstrap.existingBackups` selected as the initial data.
+                  type: object
+                  required: [clusterID, backupID, index, time]
+                  properties:
+                    clusterID:
+                      description: The ID of the earlier cluster.
+                      type: string
+                    backupID:
+                      description: The backup on top of which the log archive is replayed.
+                      type: string
+                    index:
+                      description: The index of the last log entry that is restored.
+                      type: integer
+                      format: int64
+                    time:
+                      description: The time of the last transaction that is restored.
+                      type: string
+                    subfolder:
+                      description: The `status.backupSubpath` of the earlier cluster, if it had one.
+                      type: string
                 restartedAt:
                   description: The last value of `spec.restartedAt`, even if that has been removed.
                   type: string

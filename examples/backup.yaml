@@ -11,6 +11,8 @@ spec:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 512Mi}
+  bootstrap:
+    existingBackups: Restore  # after a disaster, this manifest brings the data back
   backup:
     storage:
       s3:

@@ -150,7 +150,8 @@ def test_pods_and_jobs_that_cannot_run_are_reported(installed: Database, tmp_pat
         return f"{base}/{kind.lower()}s/{name}"
 
     spec = deploy.manifest(cluster, "single")["spec"]
-    create("FaunaCluster", installed.name, {**spec, "backup": {"storage": store}})
+    unchecked = {"backup": {"storage": store}, "bootstrap": {"existingBackups": "Ignore"}}
+    create("FaunaCluster", installed.name, {**spec, **unchecked})
     typo = create("FaunaCluster", "typo", {**spec, "image": missing})
     storage = {"size": "1Gi", "storageClassName": "missing"}
     unbound = create("FaunaCluster", "unbound", {**spec, "storage": storage})

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.errors import Refused
+from fauna_operator.model.identity import BootstrapSource
 from fauna_operator.model.limits import SPEC_DEPTH_MAX, SPEC_VALUES_MAX, is_oversized
 from fauna_operator.model.stores import Backups, BackupStore
 
@@ -262,6 +263,8 @@ class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
     restore: BootstrapRestore = BootstrapRestore()
     # Cluster IDs and PVC UIDs of existing volumes to quarantine instead of adopting them.
     discard_volumes: tuple[str, ...] = ()
+    # What to do if the store has an earlier cluster of this name: "Stop", "Restore" or "Ignore".
+    existing_backups: str = "Stop"
 
 
 class Spec(msgspec.Struct, frozen=True, rename="camel"):
@@ -327,6 +330,19 @@ def _with_image(spec: Spec, given: Mapping[str, Any], default_image: str) -> Spe
     return msgspec.structs.replace(spec, image=image)
 
 
+def _with_bootstrap_source(spec: Spec, fields: Mapping[str, Any] | None) -> Spec:
+    """Return `spec` with `status.bootstrapSource`, if there is one, as its `bootstrap.restore`."""
+    if not fields or spec.backup.storage is None:
+        return spec
+    source = msgspec.convert(fields, BootstrapSource)
+    storage = spec.backup.storage.below(source.subfolder)
+    restore = BootstrapRestore(
+        storage, source.cluster_id, source.backup_id, target_index=source.index
+    )
+    bootstrap = msgspec.structs.replace(spec.bootstrap, restore=restore)
+    return msgspec.structs.replace(spec, bootstrap=bootstrap)
+
+
 class Desired(msgspec.Struct, frozen=True):
     """The metadata and spec of one FaunaCluster, and the object names derived from them."""
 
@@ -350,12 +366,14 @@ class Desired(msgspec.Struct, frozen=True):
         `spec.backup.storage` of the result includes `status.backupSubpath`, so that nothing that a
         copy of a cluster does can reach the original's backups and archive. `spec.restarted_at`
         defaults to `status.restartedAt`, so that removing the field causes no further restart.
+        `spec.bootstrap.restore` describes `status.bootstrapSource`, if that is set.
         """
         metadata = resource["metadata"]
         spec = parse_spec(resource.get("spec", {}), default_image)
         status = resource.get("status") or {}
         if not spec.restarted_at:
             spec = msgspec.structs.replace(spec, restarted_at=status.get("restartedAt", ""))
+        spec = _with_bootstrap_source(spec, status.get("bootstrapSource"))
         subpath = status.get("backupSubpath", "")
         if subpath and spec.backup.storage is not None:
             backup = msgspec.structs.replace(

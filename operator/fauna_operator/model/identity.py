@@ -35,6 +35,16 @@ class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
     completed: bool = False  # a leader of the new incarnation has reported its configuration
 
 
+class BootstrapSource(msgspec.Struct, frozen=True, rename="camel"):
+    """The point in an earlier cluster's history that `existingBackups: Restore` has selected."""
+
+    cluster_id: str = msgspec.field(name="clusterID")
+    backup_id: str = msgspec.field(name="backupID")
+    index: int  # the last log entry to restore
+    time: str  # of the last transaction up to that entry
+    subfolder: str = ""  # the `backup_subpath` of that cluster
+
+
 class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The identity of a cluster. Member IDs below `next_member_id` are never allocated again."""
 
@@ -49,6 +59,7 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     applied_restores: tuple[str, ...] = ()
     # The subfolder of the backup storage that a cluster started from copied volumes writes to.
     backup_subpath: str = ""
+    bootstrap_source: BootstrapSource | None = None
 
     def with_applied_restore(self, fingerprint: str) -> "ClusterIdentity":
         """Return a copy that records a restore. An empty `fingerprint` records nothing."""
@@ -117,6 +128,7 @@ def merge(
         restore_origin=restore_origin or newest.restore_origin,
         applied_restores=max((identity.applied_restores for identity in current), key=len),
         backup_subpath=newest.backup_subpath,
+        bootstrap_source=newest.bootstrap_source,
     )
 
 

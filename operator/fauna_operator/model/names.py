@@ -88,6 +88,11 @@ def digest(manifest: object) -> str:
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]
 
 
+def backup_check_job(desired: Desired) -> str:
+    """Return the name of the Job that looks for an earlier cluster's backups."""
+    return f"{desired.name}-find-backups"
+
+
 def inspection_job(desired: Desired, pvc_uid: str) -> str:
     """Return the name of the Job that inspects a PVC for this FaunaCluster and no earlier one."""
     return f"{desired.name}-inspect-{digest([desired.uid, pvc_uid])[:8]}"

@@ -38,6 +38,7 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
     timeout: str
     owner: RestoreRequest | None  # None if the FaunaCluster owns the Job
     allow_data_loss: bool = False  # whether "latest" may leave out writes that the store shows
+    finished_ttl_s: int | None = None  # None keeps a finished Job
 
 
 def restore_pvc(
@@ -158,6 +159,42 @@ def trial_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
     return _job(desired, job_spec, arguments, volume)
 
 
+def spec_version(desired: Desired) -> str:
+    """Return a value that changes when the FaunaCluster's spec changes or it is created again."""
+    return f"{desired.uid}/{desired.generation}"
+
+
+def backup_check_job(desired: Desired, finished_ttl_s: int) -> Manifest:
+    """Return the Job that looks in the cluster's store for an earlier cluster with its name."""
+    spec, storage = desired.spec, desired.spec.backup.storage
+    assert storage is not None, "a cluster without a store is not checked"
+    restores = spec.bootstrap.existing_backups == "Restore"
+    access = store_access((storage if restores else storage.without_keys).as_dict, writes=False)
+    arguments = ["find-cluster", f"{desired.namespace}/{desired.name}", *access.arguments]
+    pod = command_pod(
+        PodSettings.of_members(spec),
+        [*arguments, "--for-restore"] if restores else arguments,
+        resources=member_resources(spec),
+        volumes=access.volumes,
+        mounts=access.mounts,
+    )
+    metadata = {
+        "name": names.backup_check_job(desired),
+        "namespace": desired.namespace,
+        "labels": names.labels(desired, component="restore"),
+        "annotations": {names.PVC_UID: spec_version(desired)},
+        "ownerReferences": [names.owner(desired, controller=True)],
+    }
+    return job(
+        metadata,
+        pod,
+        pod_template(spec, "restore"),
+        backoff_limit=0,  # the whole Job is repeated, so that each failure is reported at once
+        deadline_s=int(seconds(spec.bootstrap.restore.timeout)),
+        finished_ttl_s=finished_ttl_s,
+    )
+
+
 def _job(
     desired: Desired, job_spec: RestoreJobSpec, arguments: dict[str, str], volume: Manifest
 ) -> Manifest:
@@ -182,6 +219,7 @@ def _job(
         _pod(desired, job_spec.source, arguments, volume),
         pod_template(desired.spec, "restore"),
         deadline_s=int(seconds(job_spec.timeout)),
+        finished_ttl_s=job_spec.finished_ttl_s,
         permanent_exit_codes=PERMANENT_EXIT_CODES,
     )
 

@@ -81,6 +81,7 @@ class RestoreEnvironment(ClusterEnvironment):
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
     inspections: dict[str, Manifest] = field(default_factory=dict)  # the results, by Job name
+    namesake: Manifest = field(default_factory=lambda: {"state": "absent"})  # from `find-cluster`
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
@@ -308,6 +309,10 @@ class RestoreEnvironment(ClusterEnvironment):
 
     def _run_job(self, job: Manifest) -> None:
         container = job["spec"]["template"]["spec"]
+        if container["containers"][0]["args"][0] == "find-cluster":
+            self.inspections[job["metadata"]["name"]] = self.namesake
+            job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
+            return
         if "--dry-run" in container["containers"][0]["args"]:
             if not self.unreadable:
                 job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}

@@ -281,6 +281,35 @@ def list_backups(**options: Any) -> None:
     run_list_backups(options)
 
 
+@click.command("find-cluster")
+@click.argument("cluster", metavar="NAMESPACE/NAME")
+@_store_options
+@_key_option
+@click.option(
+    "--for-restore",
+    is_flag=True,
+    help="Also check that the cluster has stopped archiving, select its latest point, and read "
+    "every object that a restore of that point needs.",
+)
+@click.option(
+    "--watch",
+    type=click.FloatRange(min=0),
+    default=20.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="With --for-restore, how long the log archive must stay unchanged.",
+)
+def find_cluster(**options: Any) -> None:
+    """Report whether an object store holds the data of a cluster with this name.
+
+    The operator runs this command before it creates a cluster. The `state` in the result is absent,
+    found, archiving, restorable or failed. A store that cannot be read is an error.
+    """
+    from faunadb.cli.backup.run import run_find_cluster  # noqa: PLC0415 - keeps --help fast
+
+    run_find_cluster(options)
+
+
 @click.command("delete-backup")
 @_cluster_id_option
 @_backup_id_option
@@ -372,4 +401,13 @@ def archive(**options: Any) -> None:
     run_archive(options)
 
 
-BACKUP_COMMANDS = (backup, list_backups, verify, restore, delete_backup, prune_backups, archive)
+BACKUP_COMMANDS = (
+    backup,
+    list_backups,
+    find_cluster,
+    verify,
+    restore,
+    delete_backup,
+    prune_backups,
+    archive,
+)

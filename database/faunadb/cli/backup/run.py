@@ -54,6 +54,7 @@ from faunadb.backup.restore import (
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
+from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
 from faunadb.cli.backup.verify_archive import find_damage, verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
@@ -110,6 +111,48 @@ def run_list_backups(options: dict[str, Any]) -> None:
         sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
 
     _run("list-backups", options, work, finish if options["output"] == "json" else print_tables)
+
+
+def run_find_cluster(options: dict[str, Any]) -> None:
+    """Run `faunadb find-cluster` and exit."""
+
+    def work(context: BackupContext) -> dict[str, Any]:
+        keyless = _open_store({**options, "encryption_key_dir": None})
+        namesakes = find_namesakes(keyless, options["cluster"])
+        if not namesakes.timelines:
+            return {"state": "absent"}
+        found = describe_namesakes(namesakes)
+        if not options["for_restore"]:
+            return {"state": "found", "detail": found}
+        if active := find_active(keyless, namesakes, options["watch"]):
+            return {"state": "archiving", "detail": f"{found}; {active.folder} is still archiving"}
+        try:
+            point = select(namesakes, RestoreQuery(options["cluster"], allow_data_loss=True))
+            return {"state": "restorable", "detail": found, "source": _read_latest(context, point)}
+        except (TargetUnreachable, Corrupt) as error:
+            return {"state": "failed", "detail": f"{found}, but cannot restore it: {error.detail}"}
+
+    _run("find-cluster", options, work)
+
+
+def _read_latest(context: BackupContext, point: RestorePoint) -> dict[str, Any]:
+    """Read every object that `point` needs, and return the point as `status.bootstrapSource`.
+
+    Raises `TargetUnreachable` or `Corrupt`.
+    """
+    objects = Subfolder(context.objects, point.subfolder)
+    ids = point.manifest.cluster_id, point.manifest.backup_id
+    found = _require_manifest(objects, *ids)
+    verify.read_back(objects, found, context.progress)
+    plan = replay.make_plan(objects, found, point.target)
+    end = replay.predict_end(plan, objects, context.progress)
+    return {
+        "clusterID": found.cluster_id,
+        "backupID": found.backup_id,
+        "index": end.index,
+        "time": replay.format_time(end.last_ts),
+        "subfolder": point.subfolder,
+    }
 
 
 def run_verify(options: dict[str, Any]) -> None:

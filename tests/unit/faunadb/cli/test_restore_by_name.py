@@ -3,6 +3,7 @@
 import json
 import signal
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -206,3 +207,32 @@ def test_verification_finds_an_archive_with_another_history(
     orders.write(4).backup("b4", 4.5)
 
     assert 78 == run(tmp_path, *VERIFY).exit_code
+
+
+def find(tmp_path: Path, name: str, *arguments: str) -> Any:
+    return result(run(tmp_path, "find-cluster", name, "--watch=0", *arguments))
+
+
+@pytest.mark.usefixtures("orders")
+def test_namesake_is_found_only_in_its_own_namespace(tmp_path: Path) -> None:
+    assert "absent" == find(tmp_path, "bank/orders")["state"]
+    assert CLUSTER_ID in find(tmp_path, "shop/orders")["detail"]
+    source = find(tmp_path, "shop/orders", "--for-restore")["source"]
+    assert ("b2", "2027-01-15T08:03:00Z") == (source["backupID"], source["time"])
+
+
+def test_unreadable_manifest_is_not_taken_for_an_empty_store(
+    tmp_path: Path, orders: History
+) -> None:
+    overwrite(orders, f"{CLUSTER_ID}/b2/manifest.json")
+
+    assert 0 != run(tmp_path, "find-cluster", "shop/orders").exit_code
+
+
+def test_namesake_that_is_still_archiving_is_not_restored(
+    tmp_path: Path, orders: History, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = SimpleNamespace(sleep=lambda _: orders.write(4).archive(5, 5))
+    monkeypatch.setattr("faunadb.cli.backup.namesakes.time", clock)
+
+    assert "archiving" == find(tmp_path, "shop/orders", "--for-restore")["state"]

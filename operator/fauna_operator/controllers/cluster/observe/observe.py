@@ -154,6 +154,8 @@ async def _read_restore_jobs(
     finished = status.get("restored") and status.get("bootstrapped")
     if desired.spec.bootstrap.restore.requested and not finished:
         job_names.append(f"{desired.name}-init-restore")
+    if not status.get("clusterID"):
+        job_names.append(names.backup_check_job(desired))
     jobs = [await read_job(kube, desired.namespace, name, desired.name) for name in job_names]
     return tuple(job for job in jobs if job is not None)
 

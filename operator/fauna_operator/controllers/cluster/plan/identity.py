@@ -10,6 +10,7 @@ with the same ID.
 
 import msgspec
 
+from fauna_operator.controllers.cluster.plan.restore.existing_backups import initial_data
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     Annotate,
@@ -33,12 +34,20 @@ def ensure_identity(view: View) -> Outcome:
     if identity is None:
         if unclaimed := _unclaimed_volumes(view):
             return Outcome.stop("UnclaimedVolumes", unclaimed)
+        source = initial_data(view)
+        if isinstance(source, Outcome):
+            return source
         # The IDs in `replaceMembers` are those of an earlier cluster with the same manifest.
         used = max((_highest_member_id(view), *view.desired.spec.replace_members))
         first = max(view.observed.config_map_next_member_id, used + 1)
         next_id = first + view.desired.spec.replicas
         generated = ClusterIdentity(
-            view.observed.new_cluster_id, 1, first, next_id, bootstrapped=False
+            view.observed.new_cluster_id,
+            1,
+            first,
+            next_id,
+            bootstrapped=False,
+            bootstrap_source=source,
         )
         return Outcome((PersistIdentity(generated),))
     return _persist(view, identity)

@@ -7,6 +7,7 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import (
@@ -28,6 +29,8 @@ HIBERNATION_REASONS = ("Hibernating", "Hibernated", "Resuming")  # of the Availa
 PROGRESS_REASONS = {
     "Adopting": "Bootstrapping",
     "Bootstrapping": "Bootstrapping",
+    "CheckingBackups": "Bootstrapping",
+    **dict.fromkeys(OBSTACLE_REASONS, "Stalled"),
     "InconsistentVolumes": "Stalled",
     "UnclaimedVolumes": "Stalled",
     "CatchingUp": "Scaling",
@@ -64,6 +67,7 @@ WAITING_REASONS = (
     "Adopting",
     "Bootstrapping",
     "CatchingUp",
+    "CheckingBackups",
     "MembersNotReady",
     "Restoring",
     "Resuming",
@@ -71,6 +75,7 @@ WAITING_REASONS = (
 )
 # The reasons of Ready that make the Stalled condition true.
 INTERVENTION_REASONS = PERSISTENT_REASONS | {
+    *OBSTACLE_REASONS,
     "AutoRestoreBlocked",
     "CASecretMissing",
     "DiskFull",

@@ -6,6 +6,7 @@ An Event reports a change once and is not repeated while the state persists.
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -81,6 +82,7 @@ def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
 def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Event]:
     """Return the Events for a change of a FaunaCluster's status from `before` to `after`."""
     return [
+        *_bootstrap_events(before, after),
         *_outage_events(before, after),
         *_lifecycle_events(before, after),
         *_operation_events(before, after),
@@ -88,6 +90,19 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
         *_volume_events(before, after),
         *_root_secret_events(before, after),
     ]
+
+
+def _bootstrap_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = (find_condition(status, "Ready") for status in (before, after))
+    if current.get("reason") in OBSTACLE_REASONS and current["reason"] != previous.get("reason"):
+        yield Event(current["reason"], current["message"], warning=True)
+    source = after.get("bootstrapSource")
+    if source and "restored" in after and "restored" not in before:
+        message = (
+            f"restored the data of cluster {source['clusterID']} up to {source['time']}; "
+            "any later writes are lost"
+        )
+        yield Event("ExistingBackupsRestored", message, warning=True)
 
 
 def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:

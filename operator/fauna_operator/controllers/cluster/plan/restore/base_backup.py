@@ -20,7 +20,8 @@ def take_base_backup(view: View) -> Outcome:
     leader, settings = view.observed.leader, view.desired.spec.backup
     if leader is None or leader.open or settings.storage is None:
         return NOTHING
-    recoverable = settings.archive.enabled or settings.auto_restore.enabled
+    restores_itself = view.desired.spec.bootstrap.existing_backups == "Restore"
+    recoverable = settings.archive.enabled or settings.auto_restore.enabled or restores_itself
     if view.identity.restore_origin is None and not (
         recoverable and view.desired.spec.bootstrap.restore.requested
     ):

@@ -50,6 +50,8 @@ from fauna_operator.model.restores import (
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
 
+BOOTSTRAP_RETRY_S = 120  # a failed restore of `status.bootstrapSource` is repeated after this long
+
 
 def recover(view: View) -> Outcome:
     """Continue a committed restore, or else advance the next accepted one."""
@@ -388,7 +390,9 @@ def restore_bootstrap_volume(view: View) -> Outcome:
     restore, identity = view.desired.spec.bootstrap.restore, view.identity
     pvc = view.observed.pvc(identity.bootstrap_member_id)
     if not restore.requested or identity.bootstrapped or pvc is None:
-        return NOTHING
+        lacks_store = identity.bootstrap_source and not (identity.bootstrapped or restore.requested)
+        why = "spec.backup.storage was removed before the restore finished; set it again"
+        return Outcome.stop("RestoreFailed", why) if lacks_store else NOTHING
     if view.observed.inventory.pods:
         deletions = (
             stop_pod(pod, "the backup must be restored first")
@@ -415,6 +419,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         timeout=restore.timeout,
         owner=None,
         allow_data_loss=restore.accept_data_loss,
+        finished_ttl_s=BOOTSTRAP_RETRY_S if identity.bootstrap_source else None,
     )
     job, action = _ensure_job(view, job_spec)
     if action is not None:
