@@ -4,6 +4,7 @@ A builder writes only into the folder that it is given. It runs only system prog
 and it downloads through pip, apt, micromamba or the Go module proxy with the caller's settings.
 """
 
+import contextlib
 import os
 import platform
 import shutil
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from devcluster.archives import Entry, layer_of, rewrite_layer, write_image
 from devcluster.commands import run, succeeds
-from devcluster.failures import Unavailable
+from devcluster.failures import CommandFailed, Unavailable
 from devcluster.locks import held
 from devcluster.paths import REPOSITORY, cache
 from devcluster.tool_versions import (
@@ -36,6 +37,8 @@ from devcluster.tool_versions import (
     METRICS_SERVER,
     NODE,
     PAUSE,
+    PROMETHEUS,
+    PROMTOOL,
     RUNTIME_PACKAGES,
     SYFT_FROM_SOURCE,
     SYFT_PREBUILT,
@@ -117,6 +120,28 @@ def install_program(recipe: Recipe, folder: Path) -> None:
     _install_from_conda_forge(recipe.ingredients, (recipe.result,), folder)
 
 
+def unpack_debian_program(recipe: Recipe, folder: Path) -> None:
+    """Take one program from the first of the recipe's packages that apt can download.
+
+    The package is not installed, because that needs root and would start its service.
+    """
+    work = folder / "package"
+    work.mkdir()
+    if os.geteuid() == 0:
+        with held("apt"):  # a new machine has no package index
+            succeeds("apt-get", "--quiet", "update", seconds_max=BUILD_SECONDS_MAX)
+    for package in recipe.ingredients:
+        with contextlib.suppress(CommandFailed):
+            run("apt-get", "download", package, folder=work, seconds_max=BUILD_SECONDS_MAX)
+            break
+    else:
+        packages = " or ".join(recipe.ingredients)
+        raise Unavailable(f"apt-get cannot download {packages}: run `apt-get update` as root.")
+    run("dpkg-deb", "--extract", *work.glob("*.deb"), work, environment=environment())
+    (work / "usr" / "bin" / recipe.result).rename(folder / recipe.result)
+    shutil.rmtree(work)
+
+
 def build_go_sources(recipe: Recipe, folder: Path) -> None:
     """Compile a Go program from the sources in this repository."""
     source = folder / "source"
@@ -186,6 +211,8 @@ BUILDERS: dict[Recipe, Builder] = {
     KIND: build_go_program,
     VERSITYGW: build_go_program,
     METRICS_SERVER: build_go_program,
+    PROMETHEUS: install_program,
+    PROMTOOL: unpack_debian_program,
 }
 
 

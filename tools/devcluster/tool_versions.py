@@ -205,6 +205,10 @@ METRICS_SERVER = Recipe(  # conda-forge has no package of it
     needs=(GO,),
     result="metrics-server",
 )
+# The two come from different sources: Debian's server cannot discover pods, and conda-forge has no
+# promtool. promtool is part of `prometheus` in Debian 12, and a package of its own after that.
+PROMETHEUS = Recipe("prometheus", "2.34.0", ("prometheus=2.34.0",), result="prometheus")
+PROMTOOL = Recipe("promtool", DEBIAN, ("prometheus=2.42.0*", "promtool"), result="promtool")
 PAUSE = Recipe(
     "pause",
     "1",

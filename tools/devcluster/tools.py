@@ -30,6 +30,8 @@ from devcluster.tool_versions import (
     METRICS_SERVER,
     PAUSE,
     PREBUILT,
+    PROMETHEUS,
+    PROMTOOL,
     SYFT,
     TEST_PACKAGES,
     WORKSHOP,
@@ -39,7 +41,8 @@ from devcluster.tool_versions import (
 )
 
 LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
-EXTENDED_ONLY = frozenset({METRICS_SERVER, SYFT})  # installed on first use
+# Only extended tests need these, except promtool, which not every machine can install.
+INSTALLED_ON_FIRST_USE = frozenset({METRICS_SERVER, PROMETHEUS, PROMTOOL, SYFT})
 
 GO_TRASH_PREFIX = "go-work.old-"
 
@@ -72,7 +75,7 @@ def needed(chosen: Provider) -> list[Recipe]:
         Provider.NAMED: {KIND, *LOCAL_PROVIDER_ONLY},
     }[chosen]
     alternatives = {*PREBUILT, *PREBUILT.values()} - set(map(preferred, PREBUILT))
-    skipped = unneeded | alternatives | EXTENDED_ONLY
+    skipped = unneeded | alternatives | INSTALLED_ON_FIRST_USE
     return [recipe for recipe in BUILDERS if recipe not in skipped]
 
 
