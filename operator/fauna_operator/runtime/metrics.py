@@ -33,6 +33,7 @@ CLUSTER_GAUGES = {
     "replicas_ready": ("Number of members whose pod is ready.", "status", "readyReplicas"),
     "voters": ("Number of voters in the committed configuration.", "status", "voters"),
     "voters_healthy": ("Number of voters that respond to the leader.", "status", "healthyVoters"),
+    "incarnation": ("The incarnation, which an in-place restore raises.", "status", "incarnation"),
 }
 
 
@@ -186,12 +187,18 @@ class Metrics:
             "1 for the current status of each condition, otherwise 0.",
             (*RESOURCE_LABELS, "condition", "status"),
         )
+        reasons = _family(
+            "cluster_condition_reason",
+            "1 for the current reason of each condition.",
+            (*RESOURCE_LABELS, "condition", "reason"),
+        )
         for key, item in clusters.items():
             for entry in (item.get("status") or {}).get("conditions", ()):
+                reasons.add_metric((*key, entry["type"], entry.get("reason", "")), 1)
                 for state in CONDITION_STATUSES:
                     value = float(entry["status"] == state)
                     conditions.add_metric((*key, entry["type"], state), value)
-        yield conditions
+        yield from (conditions, reasons)
 
     def _certificates(self) -> Iterator[Metric]:
         expiry = _family(
