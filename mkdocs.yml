@@ -96,8 +96,9 @@ nav:
           - how-to/encrypt-backups-without-kubernetes.md
           - how-to/quorum-loss-without-kubernetes.md
   - Runbooks:
+      - runbooks/FaunaArchiveFailing.md
+      - runbooks/FaunaBackupFailed.md
       - runbooks/FaunaBackupNotVerified.md
-      - runbooks/FaunaTLSNotReady.md
       - runbooks/FaunaCAExpiring.md
       - runbooks/FaunaCARotationStalled.md
       - runbooks/FaunaCASwitchApproaching.md
@@ -105,8 +106,13 @@ nav:
       - runbooks/FaunaClusterAutoRestored.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
+      - runbooks/FaunaClusterNeverBackedUp.md
+      - runbooks/FaunaClusterNotRecoverable.md
+      - runbooks/FaunaClusterNotStarted.md
       - runbooks/FaunaClusterTimeOffset.md
+      - runbooks/FaunaClusterTopologyUnsatisfied.md
       - runbooks/FaunaClusterUnavailable.md
+      - runbooks/FaunaDatabaseNotReady.md
       - runbooks/FaunaMemberBackgroundPaused.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberCertificateExpiring.md
@@ -116,10 +122,11 @@ nav:
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaMemberNoLeader.md
-      - runbooks/FaunaOperatorWatchStalled.md
       - runbooks/FaunaOperatorFailing.md
       - runbooks/FaunaOperatorNoLeader.md
+      - runbooks/FaunaOperatorWatchStalled.md
       - runbooks/FaunaScheduleBlocked.md
+      - runbooks/FaunaTLSNotReady.md
   - Reference:
       - reference/compatibility.md
       - reference/crds.md

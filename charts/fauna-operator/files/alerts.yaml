@@ -1,17 +1,39 @@
 # Prometheus alerts. The chart replaces RUNBOOKS with the value monitoring.runbooks. Each alert has
-# a page in docs/runbooks, and a test checks that its metrics exist.
+# a page in docs/runbooks and cases in tests/unit/fauna_operator/chart/alert_cases.yaml.
+#
+# The operator's series are aggregated by resource, so that an alert continues when another operator
+# pod becomes the leader.
 groups:
   - name: fauna
     rules:
       - alert: FaunaClusterUnavailable
-        expr: 'fauna_cluster_condition{condition="Available", status="True"} == 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="Available", status="True"}) == 0
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason=~"Hibernating|Hibernated"}
+          # Starting is not an outage, but a restore does not end an outage that has been reported.
+          unless on (namespace, name) (
+            fauna_cluster_condition_reason{condition=~"Available|Progressing", reason=~"Bootstrapping|Restoring|Resuming"}
+            unless on (namespace, name) ALERTS{alertname="FaunaClusterUnavailable", alertstate="firing"}
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} is not accepting writes'
           runbook_url: RUNBOOKS/FaunaClusterUnavailable.md
+      - alert: FaunaClusterNotStarted
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="Available", status="True"}) == 0
+          and on (namespace, name) fauna_cluster_condition_reason{condition=~"Available|Progressing", reason=~"Bootstrapping|Restoring|Resuming"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} is being created, resumed or restored, and does not accept writes yet'
+          runbook_url: RUNBOOKS/FaunaClusterNotStarted.md
       - alert: FaunaClusterAtRisk
-        expr: 'fauna_cluster_condition{condition="QuorumAtRisk", status="True"} == 1 and on (namespace, name) fauna_cluster_replicas_desired > 1'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="QuorumAtRisk", status="True"}) == 1
+          and on (namespace, name) fauna_cluster_replicas_desired > 1
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason="Bootstrapping"}
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -25,42 +47,58 @@ groups:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} lost every volume and was restored from a backup, so acknowledged writes may be lost'
           runbook_url: RUNBOOKS/FaunaClusterAutoRestored.md
       - alert: FaunaClusterDegraded
-        expr: 'fauna_cluster_condition{condition="Degraded", status="True"} == 1'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="Degraded", status="True"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} has less redundancy than its spec requires, or is short of disk space'
           runbook_url: RUNBOOKS/FaunaClusterDegraded.md
+      - alert: FaunaClusterTopologyUnsatisfied
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="TopologySatisfied", status="False"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The voters of {{ $labels.namespace }}/{{ $labels.name }} are not spread over nodes and zones'
+          runbook_url: RUNBOOKS/FaunaClusterTopologyUnsatisfied.md
       - alert: FaunaClusterBlocked
-        expr: 'fauna_operator_blocked{reason!~"Paused|Hibernated|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"} == 1'
+        expr: |-
+          max by (namespace, name, reason) (fauna_operator_blocked{reason!~"Paused|Hibernated|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'Reconciliation of {{ $labels.namespace }}/{{ $labels.name }} is blocked: {{ $labels.reason }}'
           runbook_url: RUNBOOKS/FaunaClusterBlocked.md
       - alert: FaunaTLSNotReady
-        expr: 'fauna_cluster_condition{condition="TLSReady", status="True"} == 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="TLSReady", status="True"}) == 0
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'The TLS certificates of {{ $labels.namespace }}/{{ $labels.name }} are not ready'
           runbook_url: RUNBOOKS/FaunaTLSNotReady.md
       - alert: FaunaCAExpiring
-        expr: 'fauna_cluster_ca_expiry_timestamp_seconds - time() < 30 * 86400'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_ca_expiry_timestamp_seconds) - time() < 30 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'The CA of {{ $labels.namespace }}/{{ $labels.name }} expires in less than 30 days'
           runbook_url: RUNBOOKS/FaunaCAExpiring.md
       - alert: FaunaCASwitchApproaching
-        expr: 'fauna_cluster_ca_switch_timestamp_seconds - time() < 14 * 86400 and fauna_cluster_ca_switch_timestamp_seconds > time()'
+        expr: |-
+          max by (namespace, name) (fauna_cluster_ca_switch_timestamp_seconds) - time() > 0 < 14 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'Clients of {{ $labels.namespace }}/{{ $labels.name }} must load its new CA within 14 days'
           runbook_url: RUNBOOKS/FaunaCASwitchApproaching.md
       - alert: FaunaCARotationStalled
-        expr: 'fauna_cluster_ca_rotation_waiting > 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
+        expr: |-
+          max by (namespace, name, phase) (fauna_cluster_ca_rotation_waiting) > 0
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -73,20 +111,78 @@ groups:
         annotations:
           summary: 'The certificate that {{ $labels.namespace }}/{{ $labels.pod }} has loaded expires in less than 21 days'
           runbook_url: RUNBOOKS/FaunaMemberCertificateExpiring.md
+      - alert: FaunaClusterNotRecoverable
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="Recoverable", status="True"}) == 0
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
+          unless on (namespace, name) fauna_cluster_condition_reason{condition=~"Available|Progressing", reason=~"Bootstrapping|Restoring|Resuming"}
+          # Without archiving, the wait for the first backup is left to FaunaClusterNeverBackedUp.
+          unless on (namespace, name) (
+            fauna_cluster_condition_reason{condition="Recoverable", reason="NoBackup"}
+            unless on (namespace, name) fauna_cluster_condition{condition="ArchiveHealthy"}
+            unless on (namespace, name) fauna_backup_last_completed_timestamp_seconds
+          )
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The latest data of {{ $labels.namespace }}/{{ $labels.name }} cannot be restored from its backup store'
+          runbook_url: RUNBOOKS/FaunaClusterNotRecoverable.md
+      - alert: FaunaClusterNeverBackedUp
+        expr: |-
+          max by (namespace, name) (fauna_cluster_replicas_desired)
+          unless on (namespace, name) fauna_cluster_last_recoverable_timestamp_seconds
+          unless on (namespace, name) fauna_backup_last_completed_timestamp_seconds
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} has no backup'
+          runbook_url: RUNBOOKS/FaunaClusterNeverBackedUp.md
+      - alert: FaunaArchiveFailing
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="ArchiveHealthy", status="False"}) == 1
+          # The archiver needs a leader. An outage has its own alert.
+          unless on (namespace, name) fauna_cluster_condition{condition="Available", status="True"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The log of {{ $labels.namespace }}/{{ $labels.name }} is not being archived'
+          runbook_url: RUNBOOKS/FaunaArchiveFailing.md
+      - alert: FaunaBackupFailed
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="BackupHealthy", status="False"}) == 1
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="BackupHealthy", reason="NotVerified"}
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The latest backup of {{ $labels.namespace }}/{{ $labels.name }} failed'
+          runbook_url: RUNBOOKS/FaunaBackupFailed.md
       - alert: FaunaBackupNotVerified
-        expr: 'time() - fauna_backup_last_verified_timestamp_seconds > 172800 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
+        expr: |-
+          time() - max by (namespace, name) (fauna_backup_last_verified_timestamp_seconds) > 172800
+          unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: 'No backup of {{ $labels.namespace }}/{{ $labels.name }} has been verified for two days'
           runbook_url: RUNBOOKS/FaunaBackupNotVerified.md
       - alert: FaunaScheduleBlocked
-        expr: 'fauna_schedule_blocked{reason!~"Suspended|Waiting|Deleting"} == 1'
+        expr: |-
+          max by (namespace, name, reason) (fauna_schedule_blocked{reason!~"Suspended|Waiting|Deleting"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'FaunaScheduledBackup {{ $labels.namespace }}/{{ $labels.name }} cannot create backups: {{ $labels.reason }}'
           runbook_url: RUNBOOKS/FaunaScheduleBlocked.md
+      - alert: FaunaDatabaseNotReady
+        expr: |-
+          max by (namespace, name) (fauna_database_ready{reason!~"BuildingIndexes|ClusterHibernated"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'FaunaDatabase {{ $labels.namespace }}/{{ $labels.name }} does not match its spec'
+          runbook_url: RUNBOOKS/FaunaDatabaseNotReady.md
       - alert: FaunaOperatorNoLeader
         expr: 'absent(fauna_operator_leader == 1)'
         for: 2m
@@ -137,7 +233,17 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} had an internal error while running a query'
           runbook_url: RUNBOOKS/FaunaMemberInternalErrors.md
       - alert: FaunaClusterTimeOffset
-        expr: 'abs(faunadb_cluster_time_offset_seconds) > 10 and faunadb_is_leader == 1'
+        expr: |-
+          abs(faunadb_cluster_time_offset_seconds) > 10 and faunadb_is_leader == 1
+          # An in-place restore sets cluster time ahead by up to a minute. A lead of 300 s ends within 2 h.
+          unless (
+            faunadb_cluster_time_offset_seconds > 0 <= 300
+            and on (namespace, fauna_dev_cluster) label_replace(
+              max by (namespace, name) (fauna_cluster_incarnation)
+                > min by (namespace, name) (min_over_time(fauna_cluster_incarnation[2h])),
+              "fauna_dev_cluster", "$1", "name", "(.*)"
+            )
+          )
         for: 30s
         labels: {severity: critical}
         annotations:

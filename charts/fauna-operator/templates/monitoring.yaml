@@ -14,7 +14,11 @@ spec:
   selector:
     matchLabels: {{ include "fauna-operator.selector" . | nindent 6 }}
   podMetricsEndpoints:
-    - {port: health, path: /metrics, interval: {{ $monitoring.scrapeInterval }}}
+    - port: health
+      path: /metrics
+      interval: {{ $monitoring.scrapeInterval }}
+      # The label `namespace` names a resource's namespace. The operator's own must not replace it.
+      honorLabels: true
 ---
 # Members present a certificate from their cluster's own CA, which Prometheus does not trust.
 apiVersion: monitoring.coreos.com/v1
@@ -41,6 +45,27 @@ spec:
       path: /metrics
       interval: {{ $monitoring.scrapeInterval }}
       tlsConfig: {insecureSkipVerify: true}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}-archivers
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "fauna-operator.labels" . | nindent 4 }}
+    {{- with $monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  namespaceSelector:
+    {{- if $namespaces }}
+    matchNames: {{ toYaml $namespaces | nindent 6 }}
+    {{- else }}
+    any: true
+    {{- end }}
+  selector:
+    matchLabels: {fauna.dev/component: archive}
+  podTargetLabels: [fauna.dev/cluster]
+  podMetricsEndpoints:
+    - {port: archive, path: /metrics, interval: {{ $monitoring.scrapeInterval }}}
 {{- end }}
 {{- if include "fauna-operator.wanted" (list $monitoring.prometheusRule . "monitoring.coreos.com/v1/PrometheusRule") }}
 ---

@@ -251,10 +251,12 @@ def test_scheduling_values_and_metadata_reach_the_pod() -> None:
 def test_monitoring_objects_are_rendered_when_their_apis_exist(default: list[Object]) -> None:
     assert not of_kind(default, "PodMonitor")
     found = render(apis=MONITORING)
-    assert {RELEASE, f"{RELEASE}-members"} == names(found, "PodMonitor")
+    assert {RELEASE, f"{RELEASE}-members", f"{RELEASE}-archivers"} == names(found, "PodMonitor")
+    [operator] = of_kind(found, "PodMonitor")[0]["spec"]["podMetricsEndpoints"]
+    assert operator["honorLabels"], "alerts must name the cluster's namespace, not the operator's"
     assert {RELEASE} == names(found, "PrometheusRule")
     labelled = of_kind(render("monitoring.labels.release=main", apis=MONITORING), "PodMonitor")
-    assert ["main", "main"] == [each["metadata"]["labels"]["release"] for each in labelled]
+    assert ["main"] * 3 == [each["metadata"]["labels"]["release"] for each in labelled]
     never = render(
         "monitoring.podMonitor=false", "monitoring.prometheusRule=false", apis=MONITORING
     )

@@ -1,0 +1,497 @@
+# Cases for the alert rules. `test_alerts.py` runs them with promtool.
+#
+#   series  Each value is a constant, or promtool's notation with one sample a minute.
+#   at      The minute of the check. Unix time starts at 0.
+#   fires   The labels of the only alert of this name. Without it, none may fire.
+#
+# SHOP and BANK are the labels of two clusters of the same name, and MEMBER those of a pod of SHOP.
+# `SHOP Available=True` is a series of fauna_cluster_condition, and `SHOP Available/Resuming` one of
+# fauna_cluster_condition_reason.
+
+FaunaClusterUnavailable:
+  - name: an outage while the namesake is hibernated
+    at: 2
+    series:
+      SHOP Available=True: 0
+      BANK Available=True: 0
+      BANK Available/Hibernated: 1
+    fires: SHOP
+  - name: available
+    at: 2
+    series:
+      SHOP Available=True: 1
+      BANK Available=True: 0
+      BANK Available/Hibernated: 1
+  - name: planned downtime, Available/Bootstrapping
+    at: 5
+    series:
+      SHOP Available=True: 0
+      SHOP Available/Bootstrapping: 1
+  - name: planned downtime, Available/Resuming
+    at: 5
+    series:
+      SHOP Available=True: 0
+      SHOP Available/Resuming: 1
+  - name: planned downtime, Available/Hibernating
+    at: 5
+    series:
+      SHOP Available=True: 0
+      SHOP Available/Hibernating: 1
+  - name: planned downtime, Progressing/Restoring
+    at: 5
+    series:
+      SHOP Available=True: 0
+      SHOP Progressing/Restoring: 1
+  - name: a restore begins during a reported outage
+    at: 6
+    series:
+      SHOP Available=True: 0
+      SHOP Progressing/Restoring: _ _ _ 1 1 1 1
+    fires: SHOP
+  - name: another operator pod takes over
+    at: 3
+    series:
+      fauna_cluster_condition{SHOP, condition="Available", status="True", pod="a"}: 0 0 0 stale
+      fauna_cluster_condition{SHOP, condition="Available", status="True", pod="b"}: _ _ _ 0
+    fires: SHOP
+
+FaunaClusterNotStarted:
+  - name: still bootstrapping
+    at: 16
+    series:
+      SHOP Available=True: 0
+      SHOP Available/Bootstrapping: 1
+    fires: SHOP
+  - name: an outage
+    at: 16
+    series:
+      SHOP Available=True: 0
+      SHOP Available/QuorumLost: 1
+
+FaunaClusterAtRisk:
+  - name: three members
+    at: 11
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 3
+      SHOP QuorumAtRisk=True: 1
+    fires: SHOP
+  - name: a single member
+    at: 11
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 1
+      SHOP QuorumAtRisk=True: 1
+  - name: the voters are still joining
+    at: 11
+    series:
+      SHOP QuorumAtRisk=True: 1
+      fauna_cluster_replicas_desired{SHOP}: 3
+      SHOP Available/Bootstrapping: 1
+
+FaunaClusterAutoRestored:
+  - name: just restored
+    at: 1
+    series:
+      fauna_auto_restore_start_timestamp_seconds{SHOP, phase="Completed"}: 0
+    fires: SHOP
+  - name: restored a day ago
+    at: 1
+    series:
+      fauna_auto_restore_start_timestamp_seconds{SHOP, phase="Completed"}: -86400
+
+FaunaClusterDegraded:
+  - name: degraded
+    at: 16
+    series:
+      SHOP Degraded=True: 1
+    fires: SHOP
+  - name: full redundancy
+    at: 16
+    series:
+      SHOP Degraded=True: 0
+
+FaunaClusterTopologyUnsatisfied:
+  - name: voters share a node
+    at: 31
+    series:
+      SHOP TopologySatisfied=False: 1
+    fires: SHOP
+  - name: spread or unknown
+    at: 31
+    series:
+      SHOP TopologySatisfied=False: 0
+
+FaunaClusterBlocked:
+  - name: RolloutStuck
+    at: 16
+    series:
+      fauna_operator_blocked{SHOP, reason="RolloutStuck"}: 1
+    fires: SHOP
+  - name: CatchingUp
+    at: 16
+    series:
+      fauna_operator_blocked{SHOP, reason="CatchingUp"}: 1
+
+FaunaTLSNotReady:
+  - name: not ready
+    at: 16
+    series:
+      SHOP TLSReady=True: 0
+    fires: SHOP
+  - name: ready
+    at: 16
+    series:
+      SHOP TLSReady=True: 1
+
+FaunaCAExpiring:
+  - name: 29 days left
+    at: 16
+    series:
+      fauna_cluster_ca_expiry_timestamp_seconds{SHOP}: 2505600
+    fires: SHOP
+  - name: 31 days left
+    at: 16
+    series:
+      fauna_cluster_ca_expiry_timestamp_seconds{SHOP}: 2678400
+
+FaunaCASwitchApproaching:
+  - name: 13 days left
+    at: 16
+    series:
+      fauna_cluster_ca_switch_timestamp_seconds{SHOP}: 1123200
+    fires: SHOP
+  - name: 15 days left
+    at: 16
+    series:
+      fauna_cluster_ca_switch_timestamp_seconds{SHOP}: 1296000
+  - name: already switched
+    at: 16
+    series:
+      fauna_cluster_ca_switch_timestamp_seconds{SHOP}: 0
+
+FaunaCARotationStalled:
+  - name: waiting for an object
+    at: 31
+    series:
+      fauna_cluster_ca_rotation_waiting{SHOP, phase="Publishing"}: 1
+    fires: SHOP
+  - name: waiting for nothing
+    at: 31
+    series:
+      fauna_cluster_ca_rotation_waiting{SHOP, phase="Publishing"}: 0
+
+FaunaMemberCertificateExpiring:
+  - name: 20 days left
+    at: 16
+    series:
+      faunadb_certificate_expiry_timestamp_seconds{MEMBER, use="member"}: 1728000
+    fires: MEMBER
+  - name: 22 days left
+    at: 16
+    series:
+      faunadb_certificate_expiry_timestamp_seconds{MEMBER, use="member"}: 1900800
+
+FaunaClusterNotRecoverable:
+  - name: not recoverable while the namesake is hibernated
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      BANK Hibernated=True: 1
+    fires: SHOP
+  - name: recoverable
+    at: 16
+    series:
+      SHOP Recoverable=True: 1
+      BANK Hibernated=True: 1
+  - name: hibernated
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Hibernated=True: 1
+  - name: being restored
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Progressing/Restoring: 1
+  - name: waiting for the first scheduled backup
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Recoverable/NoBackup: 1
+  - name: an archive without a backup
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Recoverable/NoBackup: 1
+      SHOP ArchiveHealthy=True: 1
+    fires: SHOP
+  - name: the backups have vanished from the store
+    at: 16
+    series:
+      SHOP Recoverable=True: 0
+      SHOP Recoverable/NoBackup: 1
+      fauna_backup_last_completed_timestamp_seconds{SHOP}: 0
+    fires: SHOP
+
+FaunaClusterNeverBackedUp:
+  - name: no storage, and only the namesake has a backup
+    at: 61
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 3
+      fauna_backup_last_completed_timestamp_seconds{BANK}: 0
+    fires: SHOP
+  - name: a completed backup
+    at: 61
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 3
+      fauna_backup_last_completed_timestamp_seconds{SHOP}: 0
+  - name: a backup without a FaunaBackup
+    at: 61
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 3
+      fauna_cluster_last_recoverable_timestamp_seconds{SHOP}: 0
+
+FaunaArchiveFailing:
+  - name: the store is down
+    at: 4
+    series:
+      SHOP ArchiveHealthy=False: 1
+      SHOP Available=True: 1
+    fires: SHOP
+  - name: archiving
+    at: 4
+    series:
+      SHOP ArchiveHealthy=False: 0
+      SHOP Available=True: 1
+  - name: the cluster is down
+    at: 4
+    series:
+      SHOP ArchiveHealthy=False: 1
+      SHOP Available=True: 0
+
+FaunaBackupFailed:
+  - name: the latest backup failed
+    at: 6
+    series:
+      SHOP BackupHealthy=False: 1
+      SHOP BackupHealthy/LastBackupFailed: 1
+    fires: SHOP
+  - name: verification is disabled
+    at: 6
+    series:
+      SHOP BackupHealthy=False: 1
+      SHOP BackupHealthy/NotVerified: 1
+
+FaunaBackupNotVerified:
+  - name: three days ago
+    at: 11
+    series:
+      fauna_backup_last_verified_timestamp_seconds{SHOP}: -259200
+    fires: SHOP
+  - name: one day ago
+    at: 11
+    series:
+      fauna_backup_last_verified_timestamp_seconds{SHOP}: -86400
+
+FaunaScheduleBlocked:
+  - name: InvalidSchedule
+    at: 16
+    series:
+      fauna_schedule_blocked{SHOP, reason="InvalidSchedule"}: 1
+    fires: SHOP
+  - name: Suspended
+    at: 16
+    series:
+      fauna_schedule_blocked{SHOP, reason="Suspended"}: 1
+
+FaunaDatabaseNotReady:
+  - name: InvalidSchema
+    at: 16
+    series:
+      fauna_database_ready{SHOP, reason="InvalidSchema"}: 0
+    fires: SHOP
+  - name: BuildingIndexes
+    at: 16
+    series:
+      fauna_database_ready{SHOP, reason="BuildingIndexes"}: 0
+  - name: Applied
+    at: 16
+    series:
+      fauna_database_ready{SHOP, reason="Applied"}: 1
+
+FaunaOperatorNoLeader:
+  - name: only a standby
+    at: 3
+    series:
+      fauna_operator_leader: 0
+    fires: severity="warning"
+  - name: a leader
+    at: 3
+    series:
+      fauna_operator_leader: 1
+
+FaunaOperatorFailing:
+  - name: six errors a minute
+    at: 18
+    series:
+      fauna_operator_reconcile_errors_total{SHOP, error="Refused"}: 0+6x18
+    fires: SHOP
+  - name: one error a minute
+    at: 18
+    series:
+      fauna_operator_reconcile_errors_total{SHOP, error="Refused"}: 0+1x18
+
+FaunaOperatorWatchStalled:
+  - name: no list succeeds
+    at: 13
+    series:
+      fauna_operator_relist_timestamp_seconds: 0
+      fauna_operator_leader: 1
+    fires: severity="warning"
+  - name: lists succeed
+    at: 13
+    series:
+      fauna_operator_relist_timestamp_seconds: 0+60x13
+      fauna_operator_leader: 1
+
+FaunaMemberNoLeader:
+  - name: no leader
+    at: 2
+    series:
+      faunadb_has_leader{MEMBER}: 0
+    fires: MEMBER
+  - name: a leader
+    at: 2
+    series:
+      faunadb_has_leader{MEMBER}: 1
+
+FaunaMemberBehind:
+  - name: 6 s behind
+    at: 6
+    series:
+      faunadb_replication_lag_seconds{MEMBER}: 6
+      faunadb_behind{MEMBER}: 0
+    fires: MEMBER
+  - name: 1 s behind
+    at: 6
+    series:
+      faunadb_replication_lag_seconds{MEMBER}: 1
+      faunadb_behind{MEMBER}: 0
+  - name: not ready
+    at: 6
+    series:
+      faunadb_behind{MEMBER}: 1
+    fires: MEMBER
+
+FaunaMemberDiverged:
+  - name: a hash differs
+    at: 1
+    series:
+      faunadb_members_diverged{MEMBER}: 1
+    fires: MEMBER
+  - name: the hashes agree
+    at: 1
+    series:
+      faunadb_members_diverged{MEMBER}: 0
+
+FaunaMemberInternalErrors:
+  - name: a new error
+    at: 2
+    series:
+      faunadb_internal_errors_total{MEMBER}: 0 0 1
+    fires: MEMBER
+  - name: an old error
+    at: 2
+    series:
+      faunadb_internal_errors_total{MEMBER}: 1
+
+FaunaClusterTimeOffset:
+  - name: ahead, and only the namesake was restored
+    at: 3
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: 60
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1
+      fauna_cluster_incarnation{BANK}: 1 2 2 2
+    fires: MEMBER
+  - name: in sync
+    at: 3
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: 2
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1
+      fauna_cluster_incarnation{BANK}: 1 2 2 2
+  - name: ahead after a restore
+    at: 3
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: 60
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1 2+0x130
+  - name: far ahead after a restore
+    at: 3
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: 3600
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1 2+0x130
+    fires: MEMBER
+  - name: behind after a restore
+    at: 3
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: -60
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1 2+0x130
+    fires: MEMBER
+  - name: still ahead two hours after a restore
+    at: 124
+    series:
+      faunadb_cluster_time_offset_seconds{MEMBER}: 60
+      faunadb_is_leader{MEMBER}: 1
+      fauna_cluster_incarnation{SHOP}: 1 2+0x130
+    fires: MEMBER
+
+FaunaMemberCollationMismatch:
+  - name: two indexes
+    at: 2
+    series:
+      faunadb_collation_mismatch_indexes{MEMBER}: 2
+    fires: MEMBER
+  - name: no index
+    at: 2
+    series:
+      faunadb_collation_mismatch_indexes{MEMBER}: 0
+
+FaunaMemberBackgroundPaused:
+  - name: the leader
+    at: 61
+    series:
+      faunadb_is_leader{MEMBER}: 1
+      faunadb_background_work_paused{MEMBER}: 1
+    fires: MEMBER
+  - name: a follower
+    at: 61
+    series:
+      faunadb_is_leader{MEMBER}: 0
+      faunadb_background_work_paused{MEMBER}: 1
+
+FaunaMemberClockSkew:
+  - name: a clock is off
+    at: 6
+    series:
+      faunadb_clock_skewed_members{MEMBER}: 1
+    fires: MEMBER
+  - name: the clocks agree
+    at: 6
+    series:
+      faunadb_clock_skewed_members{MEMBER}: 0
+
+FaunaMemberDiskFull:
+  - name: 14% left
+    at: 11
+    series:
+      faunadb_disk_available_bytes{MEMBER}: 14
+      faunadb_disk_total_bytes{MEMBER}: 100
+    fires: MEMBER
+  - name: 16% left
+    at: 11
+    series:
+      faunadb_disk_available_bytes{MEMBER}: 16
+      faunadb_disk_total_bytes{MEMBER}: 100
