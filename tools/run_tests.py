@@ -86,7 +86,7 @@ SELECTIONS = {
     ),
     "extended-e2e-platform": _extended_e2e(
         *("autoscaling", "chart", "container", "encryption", "make_run", "platform"),
-        *("ca_rotation", "plugin", "rbac", "run", "tutorial"),
+        *("ca_rotation", "monitoring", "plugin", "rbac", "run", "tutorial"),
     ),
 }
 EXTENDED = [name for name in SELECTIONS if name.startswith("extended-")]

@@ -23,13 +23,16 @@ def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def render(
-    *settings: str, apis: tuple[str, ...] = (), kubernetes: str = KUBERNETES_VERSION
+    *settings: str,
+    apis: tuple[str, ...] = (),
+    kubernetes: str = KUBERNETES_VERSION,
+    namespace: str = NAMESPACE,
 ) -> list[Object]:
     """Return the objects of a release, with one `--set` per setting. Raises ValueError if Helm
     fails.
     """
     result = helm(
-        *("template", RELEASE, str(CHART), "--namespace", NAMESPACE),
+        *("template", RELEASE, str(CHART), "--namespace", namespace),
         *("--kube-version", kubernetes),
         *(word for each in settings for word in ("--set", each)),
         *(word for each in apis for word in ("--api-versions", each)),
