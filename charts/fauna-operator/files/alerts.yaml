@@ -33,7 +33,7 @@ groups:
         expr: |-
           max by (namespace, name) (fauna_cluster_condition{condition="QuorumAtRisk", status="True"}) == 1
           and on (namespace, name) fauna_cluster_replicas_desired > 1
-          unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason="Bootstrapping"}
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="Available", reason=~"Bootstrapping|Restoring"}
         for: 10m
         labels: {severity: critical}
         annotations:

@@ -80,6 +80,12 @@ FaunaClusterAtRisk:
     series:
       fauna_cluster_replicas_desired{SHOP}: 1
       SHOP QuorumAtRisk=True: 1
+  - name: the voters are joining after a restore
+    at: 11
+    series:
+      SHOP QuorumAtRisk=True: 1
+      fauna_cluster_replicas_desired{SHOP}: 3
+      SHOP Available/Restoring: 1
   - name: the voters are still joining
     at: 11
     series:
