@@ -4,6 +4,7 @@ The operator runs in its own namespace and manages two clusters of the same name
 are divided by SPEEDUP, but stay at a minute at the least. That makes a false alert more likely.
 """
 
+import contextlib
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -60,8 +61,7 @@ def test_alerts_and_dashboard_describe_the_right_cluster(
         assert [] == server.ever(FIRING)
         say("routine operations fired no alert")
 
-        [pod] = pod_uids(Topology(shop))
-        with Faults.of(kubernetes).stopped(shop.namespace, pod):
+        with outage(shop):
             [alert] = server.await_series(FIRING)
         assert "FaunaClusterUnavailable" == alert["alertname"]
         assert (shop.namespace, shop.name) == (alert["namespace"], alert["name"])
@@ -90,6 +90,19 @@ def run_routine_operations(backups: BackupEnv, other: Database) -> None:
     topology.await_true("new pods", lambda: before.isdisjoint(pod_uids(topology).values()))
     topology.await_stable(3)
     topology.edit(hibernated=True)
+
+
+@contextlib.contextmanager
+def outage(database: Database) -> Iterator[None]:
+    """Keep the only member off the node of its volume. The kubelet would restart a hung one."""
+    [pod] = database.pods()
+    node = pod["spec"]["nodeName"]
+    database.cluster.kubectl("cordon", node)
+    try:
+        Faults.of(database.cluster).delete(database.namespace, pod["metadata"]["name"])
+        yield
+    finally:
+        database.cluster.kubectl("uncordon", node)
 
 
 def queries_without_data(server: Prometheus, database: Database) -> list[str]:
