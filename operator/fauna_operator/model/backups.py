@@ -242,8 +242,6 @@ class SourceCluster(msgspec.Struct, frozen=True):
     image: str = ""
     image_pull_policy: str = ""
     image_pull_secrets: tuple[str, ...] = ()
-    node_selector: Mapping[str, str] = {}
-    tolerations: tuple[Mapping[str, Any], ...] = ()
     pod_template: Mapping[str, Any] = {}  # for the Jobs that take and delete backups
     template_error: str = ""  # why that template is invalid; "" if it is valid
 

@@ -45,7 +45,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
     if has_foreign_status(cluster):  # the cluster controller is about to clear it
         cluster = {**cluster, "status": {}}
     desired, status = Desired.from_resource(cluster, default_image), cluster.get("status") or {}
-    image, scheduling = desired.spec.image, desired.spec.scheduling
+    image = desired.spec.image
     members = status.get("members") or ()
     return SourceCluster(
         name=desired.name,
@@ -61,8 +61,6 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         image=image.reference,
         image_pull_policy=image.pull_policy,
         image_pull_secrets=image.pull_secrets,
-        node_selector=scheduling.node_selector,
-        tolerations=scheduling.tolerations,
         pod_template=pod_template(desired.spec, "backup"),
         template_error=template_error(desired.spec, "backup"),
     )
@@ -82,10 +80,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
         volumes.insert(0, {"name": "tls", "secret": tls})
         mounts.insert(0, {"name": "tls", "mountPath": TLS_DIR, "readOnly": True})
-    settings = _recorded_settings(record)._replace(
-        node_selector=cluster.node_selector, tolerations=cluster.tolerations
-    )
-    pod = _store_pod(settings, _recorded_storage(record), args, volumes, mounts)
+    pod = _store_pod(_recorded_settings(record), _recorded_storage(record), args, volumes, mounts)
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
     assert record.started_at, "set by plan.record_start"
     return _job(

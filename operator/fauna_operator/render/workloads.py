@@ -8,8 +8,8 @@ Note: the template hash of a workload is a digest of its pod, so it depends even
 volumes. A golden test pins every manifest.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from fauna_operator.model import Spec
 from fauna_operator.model.containers import CONTAINER
@@ -21,25 +21,16 @@ BACKOFF_LIMIT = 3
 
 
 class PodSettings(NamedTuple):
-    """The image of a pod and the nodes that it may run on."""
+    """The image of a pod, and how to pull it."""
 
     image: str
     pull_policy: str
     pull_secrets: Sequence[str]
-    node_selector: Mapping[str, str] = {}
-    tolerations: Sequence[Mapping[str, Any]] = ()
 
     @classmethod
     def of_members(cls, spec: Spec) -> "PodSettings":
         """Return the settings of a cluster's members."""
-        image, scheduling = spec.image, spec.scheduling
-        return cls(
-            image.reference,
-            image.pull_policy,
-            image.pull_secrets,
-            scheduling.node_selector,
-            scheduling.tolerations,
-        )
+        return cls(spec.image.reference, spec.image.pull_policy, spec.image.pull_secrets)
 
 
 def command_pod(
@@ -65,11 +56,6 @@ def command_pod(
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": list(mounts),
     }
-    optional = {
-        "imagePullSecrets": [{"name": name} for name in settings.pull_secrets],
-        "nodeSelector": dict(settings.node_selector),
-        "tolerations": [dict(each) for each in settings.tolerations],
-    }
     spec: Manifest = {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
@@ -77,8 +63,9 @@ def command_pod(
         "securityContext": pod_security_context(),
         "containers": [container],
         "volumes": list(volumes),
-        **{field: value for field, value in optional.items() if value},
     }
+    if settings.pull_secrets:
+        spec["imagePullSecrets"] = [{"name": name} for name in settings.pull_secrets]
     if grace_s is not None:
         spec["terminationGracePeriodSeconds"] = grace_s
     return spec

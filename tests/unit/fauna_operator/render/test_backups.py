@@ -16,7 +16,7 @@ SOURCE = SourceCluster(
     CLUSTER_ID,
     1,
     hosts=("orders-1.orders-members.default.svc", "orders-3.orders-members.default.svc"),
-    node_selector={"disk": "slow"},
+    pod_template={"spec": {"nodeSelector": {"disk": "slow"}}},
 )
 
 
