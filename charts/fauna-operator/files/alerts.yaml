@@ -141,6 +141,8 @@ groups:
       - alert: FaunaArchiveFailing
         expr: |-
           max by (namespace, name) (fauna_cluster_condition{condition="ArchiveHealthy", status="False"}) == 1
+          # The first backup can take long. FaunaClusterNotRecoverable reports a missing one.
+          unless on (namespace, name) fauna_cluster_condition_reason{condition="ArchiveHealthy", reason="NoBackup"}
           # The archiver needs a leader. An outage has its own alert.
           unless on (namespace, name) fauna_cluster_condition{condition="Available", status="True"} == 0
         for: 3m

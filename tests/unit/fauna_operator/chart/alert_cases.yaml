@@ -268,6 +268,12 @@ FaunaArchiveFailing:
     series:
       SHOP ArchiveHealthy=False: 0
       SHOP Available=True: 1
+  - name: the first backup is running
+    at: 4
+    series:
+      SHOP ArchiveHealthy=False: 1
+      SHOP ArchiveHealthy/NoBackup: 1
+      SHOP Available=True: 1
   - name: the cluster is down
     at: 4
     series:
