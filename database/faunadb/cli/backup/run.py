@@ -24,7 +24,7 @@ from typing import Any
 
 from faunadb.backup import manifest, replay, verify
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, TargetUnreachable, decode_segment
-from faunadb.backup.catalog import read_catalog
+from faunadb.backup.catalog import Catalog, read_catalog
 from faunadb.backup.create import (
     BackupContext,
     BackupOptions,
@@ -127,23 +127,18 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         if active := find_active(keyless, namesakes, options["watch"]):
             return {"state": "archiving", "detail": f"{found}; {active.folder} is still archiving"}
         try:
-            point = select(namesakes, RestoreQuery(options["cluster"], allow_data_loss=True))
-            return {"state": "restorable", "detail": found, "source": _read_latest(context, point)}
+            query = RestoreQuery(options["cluster"], allow_data_loss=True)
+            point = _select_readable(context, namesakes, query)
+            return {"state": "restorable", "detail": found, "source": _as_source(context, point)}
         except (TargetUnreachable, Corrupt) as error:
             return {"state": "failed", "detail": f"{found}, but cannot restore it: {error.detail}"}
 
     _run("find-cluster", options, work)
 
 
-def _read_latest(context: BackupContext, point: RestorePoint) -> dict[str, Any]:
-    """Read every object that `point` needs, and return the point as `status.bootstrapSource`.
-
-    Raises `TargetUnreachable` or `Corrupt`.
-    """
-    objects = Subfolder(context.objects, point.subfolder)
-    ids = point.manifest.cluster_id, point.manifest.backup_id
-    found = _require_manifest(objects, *ids)
-    verify.read_back(objects, found, context.progress)
+def _as_source(context: BackupContext, point: RestorePoint) -> dict[str, Any]:
+    """Return `point` as `status.bootstrapSource`. Raises `TargetUnreachable` or `Corrupt`."""
+    objects, found = Subfolder(context.objects, point.subfolder), point.manifest
     plan = replay.make_plan(objects, found, point.target)
     end = replay.predict_end(plan, objects, context.progress)
     return {
@@ -249,8 +244,15 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
+    return _select_readable(context, catalog, query, options["manifest_sha256"])
+
+
+def _select_readable(
+    context: BackupContext, catalog: Catalog, query: RestoreQuery, sha256: str = ""
+) -> RestorePoint:
+    """Select a point, skipping the backups that turn out to be damaged when they are read."""
     point = select(catalog, query)
-    while isinstance(checked := _read_back(context, point, options["manifest_sha256"]), Corrupt):
+    while isinstance(checked := _read_back(context, point, sha256), Corrupt):
         context.progress.stage("backup_skipped", error=checked.detail)
         catalog = catalog.without(point.manifest, f"damaged: {checked.detail}")
         try:

@@ -124,6 +124,19 @@ def test_restore_without_key_names_the_key(env: Env, arguments: tuple[str, ...])
     assert f"{MANIFEST} is encrypted with key {key_id(KEY)}" in output
 
 
+@pytest.mark.parametrize("keys", ["wrong", "missing"])
+def test_namesake_is_found_but_not_restored_without_its_key(env: Env, keys: str) -> None:
+    env.fill()
+    find = ("find-cluster", "shop/orders", "--watch=0", "--for-restore")
+    assert "restorable" == result(env.run(*find))["state"]
+    (env.keys / "current").write_text(NEXT_KEY)
+
+    found = result(env.run(*find, keys=keys == "wrong"))
+
+    assert "failed" == found["state"]
+    assert key_id(KEY) in found["detail"]
+
+
 def with_foreign_key(env: Env, key: str) -> bytes:
     other = Env(env.root / "other")
     (other.keys / "current").write_text(NEXT_KEY)

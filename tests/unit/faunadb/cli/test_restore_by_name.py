@@ -5,11 +5,12 @@ import signal
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
 
-from faunadb.backup.object_store import FolderObjectStore, Subfolder
+from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.cli.main import commands
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
@@ -236,3 +237,52 @@ def test_namesake_that_is_still_archiving_is_not_restored(
     monkeypatch.setattr("faunadb.cli.backup.namesakes.time", clock)
 
     assert "archiving" == find(tmp_path, "shop/orders", "--for-restore")["state"]
+
+
+def test_namesake_is_restored_from_another_backup_if_one_is_damaged(
+    tmp_path: Path, orders: History
+) -> None:
+    overwrite(orders, orders.backup("b3", 3.5))
+
+    source = find(tmp_path, "shop/orders", "--for-restore")["source"]
+
+    assert ("b2", "2027-01-15T08:03:00Z") == (source["backupID"], source["time"])
+
+
+def test_namesake_is_restored_up_to_a_damaged_segment(tmp_path: Path, orders: History) -> None:
+    overwrite(orders, orders.write(4).archive(5, 5))
+
+    assert 4 == find(tmp_path, "shop/orders", "--for-restore")["source"]["index"]
+
+
+def test_second_disaster_restores_the_successor_or_nothing(tmp_path: Path, orders: History) -> None:
+    successor = History(orders.objects, cluster_id="0a" * 16, log=list(orders.log))
+    part = successor.backup("base", 30, is_open=False)
+    successor.write(31).archive(5, 5)
+
+    source = find(tmp_path, "shop/orders", "--for-restore")["source"]
+    assert ("0a" * 16, "2027-01-15T08:31:00Z") == (source["clusterID"], source["time"])
+
+    overwrite(successor, part)
+    assert "failed" == find(tmp_path, "shop/orders", "--for-restore")["state"]
+
+
+@pytest.mark.usefixtures("orders")
+def test_store_without_a_namesake_is_not_watched(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("faunadb.cli.backup.namesakes.time", SimpleNamespace(sleep=pytest.fail))
+
+    assert "absent" == find(tmp_path, "shop/users", "--for-restore")["state"]
+
+
+@pytest.mark.usefixtures("orders")
+@pytest.mark.parametrize("method", ["list", "get"])
+def test_store_outage_is_not_taken_for_an_empty_store(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    monkeypatch.setattr(FolderObjectStore, method, Mock(side_effect=StoreFailed("timed out")))
+
+    outcome = run(tmp_path, "find-cluster", "shop/orders")
+
+    assert (74, True) == (outcome.exit_code, "timed out" in outcome.output)
