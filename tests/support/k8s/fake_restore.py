@@ -81,7 +81,8 @@ class RestoreEnvironment(ClusterEnvironment):
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
     inspections: dict[str, Manifest] = field(default_factory=dict)  # the results, by Job name
-    namesake: Manifest = field(default_factory=lambda: {"state": "absent"})  # from `find-cluster`
+    # The result of `find-cluster`, or None if it cannot read the store.
+    namesake: Manifest | None = field(default_factory=lambda: {"state": "absent"})
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
@@ -310,8 +311,9 @@ class RestoreEnvironment(ClusterEnvironment):
     def _run_job(self, job: Manifest) -> None:
         container = job["spec"]["template"]["spec"]
         if container["containers"][0]["args"][0] == "find-cluster":
-            self.inspections[job["metadata"]["name"]] = self.namesake
-            job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
+            self.inspections[job["metadata"]["name"]] = self.namesake or {}
+            outcome = "Failed" if self.namesake is None else "Complete"
+            job["status"] = {"conditions": [{"type": outcome, "status": "True"}]}
             return
         if "--dry-run" in container["containers"][0]["args"]:
             if not self.unreadable:

@@ -1,10 +1,13 @@
 """Scenario tests of a new cluster whose store may hold the backups of an earlier one."""
 
 import asyncio
+from typing import Any
 
 import pytest
 
 from fauna_operator.model import names
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest
 from support.k8s.fake_cluster import NAME, conditions
 from support.k8s.fake_restore import PVC, Operator, RestoreEnvironment, new_environment
@@ -12,13 +15,19 @@ from support.k8s.fake_restore import PVC, Operator, RestoreEnvironment, new_envi
 SOURCE = {"clusterID": "ab" * 16, "backupID": "b1", "index": 5, "time": "2026-01-01T00:00:00Z"}
 
 
-def run(policy: str, namesake: Manifest) -> RestoreEnvironment:
-    """Create a cluster, and reconcile it with an operator that restarts after every step."""
-    backup = {"storage": {"pvc": {"claimName": "nas"}}}
-    env = new_environment(replicas=1, backup=backup, bootstrap={"existingBackups": policy})
-    env.namesake = namesake
+def settle(env: RestoreEnvironment) -> str:
+    """Reconcile with an operator that restarts after every step, and return the Ready reason."""
     for _ in range(40):
         asyncio.run(Operator(env).tick())
+    return conditions(env)["Ready"][1]
+
+
+def run(policy: str, namesake: Manifest | None, *, job_fails: bool = False) -> RestoreEnvironment:
+    """Create a cluster and reconcile it."""
+    backup = {"storage": {"pvc": {"claimName": "nas"}}}
+    env = new_environment(replicas=1, backup=backup, bootstrap={"existingBackups": policy})
+    env.namesake, env.job_fails = namesake, job_fails
+    settle(env)
     return env
 
 
@@ -47,3 +56,47 @@ def test_selected_point_is_restored() -> None:
     assert {"--backup-id=b1", "--target-index=5"} <= set(arguments)
     assert "b1" == env.objects[names.KIND, NAME]["status"]["restored"]["backupID"]
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+def expire(env: RestoreEnvironment, job: str) -> int:
+    """Delete a finished Job as Kubernetes does, and return the seconds that Kubernetes waits."""
+    return int(env.objects.pop(("Job", f"{NAME}-{job}"))["spec"]["ttlSecondsAfterFinished"])
+
+
+@pytest.mark.parametrize("policy", ["Stop", "Restore"])
+def test_check_is_repeated_with_a_backoff_until_the_store_can_be_read(policy: str) -> None:
+    env, delays = run(policy, None), []
+    for outage_s in (1_000, 100_000, 0):
+        assert "BackupCheckFailed" == conditions(env)["Ready"][1]
+        assert not any(kind == PVC for kind, _ in env.objects)
+        delays.append(expire(env, "find-backups"))
+        ready: Any = find_condition(env.objects[names.KIND, NAME]["status"], "Ready")
+        ready["lastTransitionTime"] = iso(epoch(ready["lastTransitionTime"]) - outage_s)
+        env.namesake = None if outage_s else {"state": "absent"}
+        settle(env)
+
+    assert 10 <= delays[0] < delays[1] < delays[2] == 600
+    assert "AllMembersReady" == conditions(env)["Ready"][1]
+
+
+@pytest.mark.parametrize("policy", ["Restore", "Ignore"])
+def test_stopped_cluster_follows_a_changed_policy(policy: str) -> None:
+    env = run("Stop", {"state": "found"})
+    cluster = env.objects[names.KIND, NAME]
+    cluster["spec"]["bootstrap"]["existingBackups"] = policy
+    cluster["metadata"]["generation"] += 1
+    env.namesake = {"state": "restorable", "source": SOURCE}
+
+    assert "AllMembersReady" == settle(env)
+    assert (policy == "Restore") == ("restored" in env.objects[names.KIND, NAME]["status"])
+
+
+def test_failed_restore_gives_advice_and_is_repeated() -> None:
+    env = run("Restore", {"state": "restorable", "source": SOURCE}, job_fails=True)
+    ready = find_condition(env.objects[names.KIND, NAME]["status"], "Ready")
+    assert "RestoreFailed" == ready["reason"]
+    assert "delete the FaunaCluster" in ready["message"]
+
+    env.job_fails = False
+    assert 120 == expire(env, "init-restore")
+    assert "AllMembersReady" == settle(env)

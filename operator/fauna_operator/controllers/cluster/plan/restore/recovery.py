@@ -51,6 +51,11 @@ from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
 
 BOOTSTRAP_RETRY_S = 120  # a failed restore of `status.bootstrapSource` is repeated after this long
+BOOTSTRAP_ADVICE = (
+    f". The restore of status.bootstrapSource is repeated after {BOOTSTRAP_RETRY_S} s. To select "
+    "other data or to start empty, delete the FaunaCluster, delete its PVCs with kubectl fauna "
+    "destroy, and create it again"
+)
 
 
 def recover(view: View) -> Outcome:
@@ -426,7 +431,8 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         return Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
-        return Outcome.stop("RestoreFailed", why)
+        advice = BOOTSTRAP_ADVICE if identity.bootstrap_source else ""
+        return Outcome.stop("RestoreFailed", why + advice)
     if job.state != "Complete":
         return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
     identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
