@@ -360,10 +360,11 @@ spec:
                     How the backup is verified before it is marked Completed. `Checksum` reads
                     every part back. `Restore` also restores the backup into a scratch directory
                     and compares state hashes.
-                    `Archive` adds a replay of the log archive to `Restore`.
+                    With `Restore`, and in a scheduled backup also with `Checksum`,
+                    the recent log archive is replayed. See `status.archiveCheck`.
                   type: string
                   default: Checksum
-                  enum: [None, Checksum, Restore, Archive]
+                  enum: [None, Checksum, Restore]
                 timeout:
                   description: >-
                     How long the backup may wait to start, and then how long it may run, including
@@ -525,6 +526,15 @@ spec:
                   description: The verification that the backup has passed.
                   type: string
                   enum: [None, Checksum, Restore]
+                archiveCheck:
+                  description: >-
+                    The outcome of replaying the log archive since the two previous backups. It
+                    does not affect this backup. Absent if the archive was not to be checked.
+                  type: string
+                  enum: [Intact, Damaged, Incomplete]
+                archiveCheckMessage:
+                  description: What the check of the log archive found, or why it stopped early.
+                  type: string
                 verifiedAt:
                   description: The time when the backup was verified.
                   type: string

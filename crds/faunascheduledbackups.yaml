@@ -467,10 +467,11 @@ spec:
                             How the backup is verified before it is marked Completed. `Checksum`
                             reads every part back. `Restore` also restores the backup into a scratch
                             directory and compares state hashes.
-                            `Archive` adds a replay of the log archive to `Restore`.
+                            With `Restore`, and in a scheduled backup also with `Checksum`,
+                            the recent log archive is replayed. See `status.archiveCheck`.
                           type: string
                           default: Checksum
-                          enum: [None, Checksum, Restore, Archive]
+                          enum: [None, Checksum, Restore]
                         timeout:
                           description: >-
                             How long the backup may wait to start, and then how long it may run,

@@ -114,10 +114,10 @@ def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
 @click.option(
     "--verify",
     default="Checksum",
-    type=click.Choice(["None", "Checksum", "Restore", "Archive"]),
+    type=click.Choice(["None", "Checksum", "Restore"]),
     show_default=True,
     help="How to verify the backup: not at all, by reading it back, or by a test restore. "
-    "Archive adds a replay of the log archive to the test restore.",
+    "A test restore also replays the recent log archive.",
 )
 @click.option(
     "--no-wait", is_flag=True, help="Create the resource, print its name and exit without waiting."

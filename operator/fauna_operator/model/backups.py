@@ -29,9 +29,15 @@ PENDING, RUNNING, COMPLETED, FAILED = "Pending", "Running", "Completed", "Failed
 TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
 DELETING = "Deleting"  # reported while the data is being deleted; the record does not change
 
-Verify = Literal["None", "Checksum", "Restore", "Archive"]
-# Each level includes the checks of the levels below it. Archive checks other objects as well.
-VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2, "Archive": 2}
+Verify = Literal["None", "Checksum", "Restore"]
+# Each level includes the checks of the levels below it.
+VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
+# The Job's verdicts on the log archive, each with its status of the condition ArchiveVerified.
+ARCHIVE_VERDICTS: Mapping[str, str] = {
+    "Intact": "True",
+    "Damaged": "False",
+    "Incomplete": "Unknown",
+}
 
 
 class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
@@ -87,6 +93,8 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
     verified: str = ""
     verified_at: str = ""
+    archive_check: str = ""  # a key of ARCHIVE_VERDICTS; "" if the archive was not to be checked
+    archive_check_message: str = ""
     error: str = ""
     # The data is that of an earlier resource, which may still exist. The Job only verifies it.
     inherited: bool = False
@@ -169,6 +177,7 @@ class Backup(msgspec.Struct, frozen=True):
     reason: str = ""  # the reason of the Ready condition while that is false
     claim: Claim | None = None  # None once the backup has started or failed
     restore: str = ""  # UID of the FaunaRestore whose safety backup this is
+    is_scheduled: bool = False
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
@@ -191,6 +200,7 @@ class Backup(msgspec.Struct, frozen=True):
             reason=ready.get("reason", ""),
             claim=Claim.from_metadata(metadata) if record.phase == PENDING else None,
             restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
+            is_scheduled=names.SCHEDULE in (metadata.get("labels") or {}),
             deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
@@ -238,6 +248,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     storage: BackupStore | None = None  # includes `subpath`
     root_storage: BackupStore | None = None  # as in the spec
     allow_storage_override: bool = False
+    archives: bool = False  # whether log archiving is enabled
     subpath: str = ""  # the subfolder of any store that this cluster writes to
     image: str = ""
     image_pull_policy: str = ""

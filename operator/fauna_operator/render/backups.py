@@ -11,6 +11,7 @@ from typing import Any
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
+from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import parse_spec, seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.stores import BackupStore
@@ -29,12 +30,7 @@ EX_USAGE = 64
 FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
 DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 GRACE_S = 10
-VERIFY_ARGS = {
-    "None": ["--verify=none"],
-    "Checksum": ["--verify=checksum"],
-    "Restore": ["--verify=restore"],
-    "Archive": ["--verify=restore", "--verify-archive"],
-}
+ARCHIVE_CHECK_SHARE = 0.75  # of the timeout; the check ends before the Job's deadline fails it
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
@@ -57,6 +53,7 @@ def parse_cluster(cluster: Object | None, default_image: str) -> SourceCluster |
         storage=desired.spec.backup.storage,
         root_storage=parse_spec(cluster["spec"], default_image).backup.storage,
         allow_storage_override=desired.spec.backup.allow_storage_override,
+        archives=desired.spec.backup.archive.enabled,
         subpath=status.get("backupSubpath", ""),
         image=image.reference,
         image_pull_policy=image.pull_policy,
@@ -74,7 +71,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     mounts: list[Manifest] = [{"name": "scratch", "mountPath": SCRATCH}]
     if record.inherited:
         args = ["verify", *_backup_id_args(backup), f"--scratch-dir={SCRATCH}"]
-        args += ["--restore"] if spec.verify in ("Restore", "Archive") else []
+        args += ["--restore", "--skip-archive"] if spec.verify == "Restore" else []
     else:
         args = _backup_args(backup, cluster)
         tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
@@ -102,13 +99,25 @@ def _backup_args(backup: Backup, cluster: SourceCluster) -> list[str]:
         f"--tls-dir={TLS_DIR}",
         *_backup_id_args(backup),
         f"--cluster-name={backup.namespace}/{spec.cluster_ref.name}",
-        *VERIFY_ARGS[spec.verify],
+        f"--verify={spec.verify.lower()}",
         f"--prefer={PREFER[spec.target]}",
         f"--scratch-dir={SCRATCH}",
     ]
     if spec.bandwidth_mib_per_second:
         args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
+    if _checks_archive(backup, cluster):
+        until = epoch(backup.record.started_at) + seconds(spec.timeout) * ARCHIVE_CHECK_SHARE
+        args.append(f"--verify-archive-until={iso(until)}")
     return args
+
+
+def _checks_archive(backup: Backup, cluster: SourceCluster) -> bool:
+    """Return whether the Job also verifies the archive. A safety backup never delays a restore."""
+    verify, own = backup.spec.verify, cluster.storage
+    if not cluster.archives or own is None or backup.restore:
+        return False
+    is_wanted = verify == "Restore" or (backup.is_scheduled and verify != "None")
+    return is_wanted and _recorded_storage(backup.record).location == own.location
 
 
 def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any]:

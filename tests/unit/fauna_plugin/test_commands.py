@@ -298,6 +298,15 @@ def test_survivor_restore_confirms_with_cluster_uid(plugin: Plugin) -> None:
     assert matches_schema({"spec": spec}, schema("restore"))
 
 
+@pytest.mark.parametrize("accepts", [False, True])
+def test_restore_to_new_cluster_passes_on_consent(plugin: Plugin, *, accepts: bool) -> None:
+    plugin.put(**{"faunabackups.fauna.dev/b-1": {"spec": {"clusterRef": {"name": "orders"}}}})
+    plugin.run("restore", "b-1", "--to", "copy", *["--accept-data-loss"] * accepts)
+    spec = plugin.created("faunarestores")["spec"]
+    assert ({"acceptDataLoss": True} if accepts else None) == spec.get("confirm")
+    assert matches_schema({"spec": spec}, schema("restore"))
+
+
 def test_restore_to_new_cluster_copies_spec_without_deletion_protection(plugin: Plugin) -> None:
     backup = {"spec": {"clusterRef": {"name": "orders"}}}
     plugin.put(**{"faunabackups.fauna.dev/b-1": backup})

@@ -117,10 +117,10 @@ def _scratch_dir_option(command: Any) -> Any:
     help="Preferred role of the member that provides the snapshot.",
 )
 @click.option(
-    "--verify-archive",
-    is_flag=True,
-    help="Afterwards, check the store as `faunadb verify --archive` does. Damage is recorded and "
-    "logged, and does not fail the backup.",
+    "--verify-archive-until",
+    metavar="TIME",
+    help="Afterwards, verify the log archive since the last two backups, and stop at this RFC 3339 "
+    "time at the latest. The result reports the outcome, which never fails the backup.",
 )
 def backup(**options: Any) -> None:
     """Back up a running cluster to an object store."""
@@ -138,13 +138,11 @@ def backup(**options: Any) -> None:
 @click.option(
     "--restore",
     is_flag=True,
-    help="Also run a test restore into the scratch directory and compare the state hash.",
+    help="Also run a test restore into the scratch directory, replay the log archive after the "
+    "backup, and compare the state hash at each backup. Damage is recorded in the store.",
 )
 @click.option(
-    "--archive",
-    is_flag=True,
-    help="Also read all backups of the cluster, replay its log archive, and compare the state hash "
-    "at each backup. Damage is recorded in the store.",
+    "--skip-archive", is_flag=True, help="With --restore: verify this backup and nothing after it."
 )
 def verify(**options: Any) -> None:
     """Verify a backup against its manifest."""

@@ -16,6 +16,7 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -56,7 +57,7 @@ from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, 
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
-from faunadb.cli.backup.verify_archive import find_damage, verify_archive
+from faunadb.cli.backup.verify_archive import check_recent, find_damage, verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -66,12 +67,18 @@ from faunadb.server.process.system import SystemRandom
 
 LATEST = "latest"
 USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
+ARCHIVE_DETAIL_CHARS_MAX = 1500  # the result must fit in a container's termination message
 SYNC_PAUSE_S = 0.001
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
 
 def run_backup(options: dict[str, Any]) -> None:
     """Run `faunadb backup` and exit."""
+    until = options["verify_archive_until"]
+    try:
+        until_s = replay.parse_time(until) / 1e6 if until else None
+    except ValueError as error:
+        fail(USAGE, "usage", str(error))
 
     def work(context: BackupContext) -> dict[str, Any]:
         source = MemberSnapshotSource(
@@ -88,16 +95,41 @@ def run_backup(options: dict[str, Any]) -> None:
             source=source,
             cluster=options["cluster_name"],
         )
+        if until_s is None:
+            return make_backup(backup_options, context)
+        ids = options["cluster_id"], options["backup_id"]
+        is_retry = verify.find_manifest(context.objects, *ids) is not None
         result = make_backup(backup_options, context)
-        if options["verify_archive"]:  # a problem does not fail the new backup, which repairs it
-            try:
-                found = verify_archive(context, options["cluster_id"], options["scratch_dir"])
-            except Corrupt as error:
-                found = {"problems": [f"the verification stopped early: {error.detail}"]}
-            context.progress.stage("archive_verified", **found)
-        return result
+        if is_retry:  # the check may be what ended the earlier attempt
+            return _with_verdict(result, "Incomplete", "an earlier attempt took the backup")
+        check = partial(check_recent, context, *ids, options["scratch_dir"])
+        return _check_archive(result, check, until_s - time.time())
 
     _run("backup", options, work)
+
+
+def _check_archive(
+    result: dict[str, Any], check: Callable[[], tuple[str, str]], limit_s: float
+) -> dict[str, Any]:
+    """Return `result` with the verdict of `check`. After `limit_s`, report it and exit instead."""
+    late = _with_verdict(result, "Incomplete", "the check ran out of time; increase the timeout")
+    if limit_s <= 0:
+        return late
+
+    def give_up() -> None:
+        finish(late)
+        os._exit(0)  # a blocked request to the store cannot be interrupted
+
+    timer = threading.Timer(min(limit_s, threading.TIMEOUT_MAX), give_up)
+    timer.start()
+    try:
+        return _with_verdict(result, *check())
+    finally:
+        timer.cancel()
+
+
+def _with_verdict(result: dict[str, Any], verdict: str, detail: str) -> dict[str, Any]:
+    return result | {"archive": verdict, "archive_detail": detail[:ARCHIVE_DETAIL_CHARS_MAX]}
 
 
 def run_list_backups(options: dict[str, Any]) -> None:
@@ -157,12 +189,13 @@ def run_verify(options: dict[str, Any]) -> None:
         manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
         verify_backup(manifest, mode, options["scratch_dir"], context)
-        if not options["archive"]:
+        if not options["restore"] or options["skip_archive"]:
             return backup_result(manifest, mode)
-        found = verify_archive(context, options["cluster_id"], options["scratch_dir"])
-        if found["problems"]:
+        found = verify_archive(context, manifest, options["scratch_dir"])
+        if problems := found.pop("problems"):
             advice = "take a new backup; `faunadb list-backups` shows the recoverable times"
-            raise Corrupt("archive", "; ".join([*found["problems"][-6:], advice]))
+            intact = f"backup {manifest.backup_id} itself passed the test restore"
+            raise Corrupt("archive", "; ".join([*problems, intact, advice]))
         return backup_result(manifest, mode) | found
 
     _run("verify", options, work)

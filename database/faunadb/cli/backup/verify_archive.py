@@ -1,6 +1,6 @@
-"""Verification of all backups and archived log entries of one cluster ID.
+"""Verification of the archived log entries and the backups that follow one backup.
 
-The oldest backup is loaded into a scratch directory, and the archive is replayed on top of it. At
+That backup is loaded into a scratch directory, and the archive is replayed on top of it. At
 the index of each later backup, the state hash must equal the one that a live member reported for
 that backup. After a gap or damage, the replay starts again from the next backup.
 
@@ -15,7 +15,7 @@ from typing import Any
 
 from faunadb.backup import replay
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, decode_segment
-from faunadb.backup.catalog import Backup, read_catalog
+from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import STORED_BYTES_MAX, Manifest, backup_folder
@@ -28,35 +28,75 @@ from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
 from faunadb.state_machine import describe
 
+PROBLEMS_LISTED_MAX = 4  # the result must fit in a container's termination message
+# The archive often reaches a backup only after its check has ended. Starting two backups earlier
+# lets the next check compare that backup's hash.
+EARLIER_BACKUPS = 2
+
 
 class _DamageRecorded(Exception):
     """A damage record was written, so the catalog must be read again."""
 
 
-def verify_archive(context: BackupContext, cluster_id: str, scratch: Path | None) -> dict[str, Any]:
-    """Verify a cluster's objects, record damage, and return the problems that the store has.
+def verify_archive(context: BackupContext, start: Manifest, scratch: Path | None) -> dict[str, Any]:
+    """Verify the objects from `start` on, record damage, and return counts and `problems`.
 
     Raises `StoreFailed`, or `Corrupt` if an object needs another key or version.
     """
     verification = _Verification(context, scratch)
     while True:  # each repetition follows a new damage record, which removes an object
-        catalog = read_catalog(context.objects, cluster_id)
+        catalog = read_catalog(context.objects, start.cluster_id)
+        backups = tuple(
+            b for b in _same_timeline(catalog, start) if b.manifest.index >= start.index
+        )
         try:
-            for timeline in catalog.timelines:
-                verification.check_timeline(timeline.backups)
+            verification.check_timeline(backups)
         except _DamageRecorded:
             continue
-        problems = [b.limit for each in catalog.timelines for b in each.backups if b.limit]
+        problems = [
+            f"backup {each.manifest.backup_id} can restore up to"
+            f" {replay.format_time(each.last_ts)}: {each.limit}"
+            for each in backups
+            if each.limit
+        ]
         problems += [
             f"backup {each.backup_id} is {each.problem}"
             for each in catalog.unusable
-            if not each.is_incomplete
+            if each.last_ts >= max(start.last_ts, 1)
         ]
         return {
             "backups_verified": len(verification.done),
             "hashes_compared": verification.hashes_compared,
-            "problems": list(dict.fromkeys(problems)),
+            "problems": problems[-PROBLEMS_LISTED_MAX:],
         }
+
+
+def check_recent(
+    context: BackupContext, cluster_id: str, backup_id: str, scratch: Path | None
+) -> tuple[str, str]:
+    """Verify the archive that leads to a new backup, and return a verdict and its explanation.
+
+    The verdict is Intact, Damaged or Incomplete. No error is raised, so the backup is unaffected.
+    """
+    try:
+        new = find_manifest(context.objects, cluster_id, backup_id)
+        assert new is not None, "the backup was just committed"
+        backups = _same_timeline(read_catalog(context.objects, cluster_id), new)
+        earlier = [each.manifest for each in backups if each.manifest.backup_id != backup_id]
+        start = [*earlier[-EARLIER_BACKUPS:], new][0]
+        found = verify_archive(context, start, scratch)
+    except Exception as error:  # noqa: BLE001 - no failure of this check may fail the backup
+        detail = error.detail if isinstance(error, Corrupt) else repr(error)
+        return "Incomplete", f"the check stopped early: {detail}"
+    if found["problems"]:
+        return "Damaged", "; ".join(found["problems"])
+    compared = f"state hashes compared: {found['hashes_compared']}"
+    return "Intact", f"replayed the archive after backup {start.backup_id} ({compared})"
+
+
+def _same_timeline(catalog: Catalog, manifest: Manifest) -> tuple[Backup, ...]:
+    incarnation = manifest.incarnation, manifest.incarnation_salt
+    return next((each.backups for each in catalog.timelines if each.incarnation == incarnation), ())
 
 
 def find_damage(
@@ -140,5 +180,8 @@ class _Verification:
             raise Corrupt("archive", f"{why}; the store does not list its damage record")
         self._recorded.add(key)
         self._progress.stage("damage_found", key=key, error=why)
-        record_damage(self._objects, key, why)
+        try:
+            record_damage(self._objects, key, why)
+        except OSError as error:  # for example, with read-only access
+            raise Corrupt("archive", f"{why}; cannot record the damage: {error}") from error
         raise _DamageRecorded

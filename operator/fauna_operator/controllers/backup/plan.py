@@ -26,6 +26,7 @@ from fauna_operator.controllers.backup.model import (
 from fauna_operator.model import Job, names
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.backups import (
+    ARCHIVE_VERDICTS,
     COMPLETED,
     TERMINAL_PHASES,
     VERIFY_LEVELS,
@@ -379,6 +380,7 @@ def _check_result(view: View, job: Job) -> PersistRecord:
     # The data of an earlier resource with this name keeps its time, and never passes as recent.
     created = epoch(result["created"]) if "created" in result else view.now
     existed = created < epoch(record.started_at) - CLOCK_SKEW_S_MAX
+    verdict = str(result.get("archive"))
     finished = msgspec.structs.replace(
         record,
         attempts=job.failed + 1,
@@ -398,6 +400,8 @@ def _check_result(view: View, job: Job) -> PersistRecord:
         manifest_sha256=str(result.get("manifest_sha256", "")),
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
+        archive_check=verdict if verdict in ARCHIVE_VERDICTS else "",
+        archive_check_message=truncated(str(result.get("archive_detail", ""))),
     )
     return PersistRecord(
         finished, f"complete {record.backup_id} at index {finished.snapshot_index}"

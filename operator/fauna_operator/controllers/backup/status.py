@@ -9,7 +9,14 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.actions import Blocked
-from fauna_operator.model.backups import COMPLETED, DELETING, FAILED, Backup, Record
+from fauna_operator.model.backups import (
+    ARCHIVE_VERDICTS,
+    COMPLETED,
+    DELETING,
+    FAILED,
+    Backup,
+    Record,
+)
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
@@ -37,6 +44,8 @@ def status(
         "Verified": _verified(backup, record),
         **readiness(ready, stalled=ready[1] in (FAILED, "NoStorage", *PERSISTENT_REASONS)),
     }
+    if verdict := ARCHIVE_VERDICTS.get(record.archive_check):
+        states["ArchiveVerified"] = verdict, record.archive_check, record.archive_check_message
     return {
         **fields,
         "observedGeneration": backup.generation,

@@ -124,3 +124,26 @@ def test_backup_pod_avoids_members_and_especially_the_leader() -> None:
     ] == [
         (term["weight"], term["podAffinityTerm"]["labelSelector"]["matchLabels"]) for term in terms
     ]
+
+
+@pytest.mark.parametrize(
+    ("verify", "changes", "cluster_changes", "checks"),
+    [
+        ("Checksum", {"is_scheduled": True}, {}, True),
+        ("Restore", {}, {}, True),
+        ("Checksum", {}, {}, False),
+        ("None", {"is_scheduled": True}, {}, False),
+        ("Restore", {"restore": "uid"}, {}, False),
+        ("Restore", {}, {"archives": False}, False),
+        ("Restore", {}, {"storage": msgspec.convert(PVC, BackupStore)}, False),
+    ],
+)
+def test_archive_is_checked_until_three_quarters_of_the_timeout(
+    verify: str, changes: dict[str, Any], cluster_changes: dict[str, Any], *, checks: bool
+) -> None:
+    started = msgspec.structs.replace(started_backup(STORAGE, verify=verify), **changes)
+    archiving = {"archives": True, "storage": started.record.storage} | cluster_changes
+
+    _, container = pod(backup_job(started, msgspec.structs.replace(SOURCE, **archiving), 60))
+
+    assert checks == ("--verify-archive-until=2026-11-24T04:30:01Z" in container["args"])

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
+from faunadb.cli.backup.run import _check_archive
 from faunadb.cli.main import commands
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
@@ -182,7 +184,7 @@ def test_consent_does_not_select_an_older_cluster(
     assert minute(3) == by_id["txn_ts"]
 
 
-VERIFY = ("verify", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", "--archive")
+VERIFY = ("verify", f"--cluster-id={CLUSTER_ID}", "--backup-id=b2", "--restore")
 
 
 @pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
@@ -196,6 +198,7 @@ def test_verification_finds_damage_and_latest_then_avoids_it(
     damage(orders, keys[kind], how)
 
     assert 78 == run(tmp_path, *VERIFY).exit_code
+    assert 0 == run(tmp_path, *VERIFY, "--skip-archive").exit_code
 
     latest = result(restore(tmp_path, "--dry-run", "--allow-data-loss"))
     assert minute(5 if kind == "part" else 3) == latest["txn_ts"]
@@ -208,6 +211,57 @@ def test_verification_finds_an_archive_with_another_history(
     orders.write(4).backup("b4", 4.5)
 
     assert 78 == run(tmp_path, *VERIFY).exit_code
+
+
+def back_up(tmp_path: Path, orders: History, monkeypatch: pytest.MonkeyPatch) -> Result:
+    """Run `faunadb backup` with a check of the archive. `orders` stands in for the members."""
+
+    def make_backup(*_: object) -> dict[str, str]:
+        orders.backup("new", 20)
+        return {"backup_id": "new"}
+
+    monkeypatch.setattr("faunadb.cli.backup.run.make_backup", make_backup)
+    source = ("--members=m1:1", f"--tls-dir={tmp_path}", f"--cluster-id={CLUSTER_ID}")
+    until = "--verify-archive-until=2100-01-01T00:00:00Z"
+    return run(tmp_path, "backup", *source, "--backup-id=new", until)
+
+
+@pytest.mark.parametrize(("damaged", "verdict"), [(0, "Intact"), (1, "Damaged"), (2, "Damaged")])
+def test_backup_checks_the_archive_since_two_backups_and_succeeds(
+    tmp_path: Path, orders: History, monkeypatch: pytest.MonkeyPatch, damaged: int, verdict: str
+) -> None:
+    segments = []
+    for index in (5, 6, 7):
+        segments.append(orders.write(index).archive(index, index))
+        if index < 7:
+            orders.backup(f"b{index}", index + 0.5)
+    damage(orders, segments[damaged], "flipped")
+
+    assert verdict == result(back_up(tmp_path, orders, monkeypatch))["archive"]
+    assert "Incomplete" == result(back_up(tmp_path, orders, monkeypatch))["archive"]  # a retry
+
+
+@pytest.mark.parametrize("error", [StoreFailed("down"), OSError("disk full"), MemoryError()])
+def test_failed_archive_check_does_not_fail_the_backup(
+    tmp_path: Path, orders: History, monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    monkeypatch.setattr("faunadb.backup.replay.apply", Mock(side_effect=error))
+
+    assert "Incomplete" == result(back_up(tmp_path, orders, monkeypatch))["archive"]
+
+
+def test_blocked_archive_check_reports_the_backup_and_exits_with_0(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    exited = threading.Event()
+    exit_ = Mock(side_effect=lambda _: exited.set())
+    monkeypatch.setattr("os._exit", exit_)
+
+    _check_archive({"backup_id": "new"}, lambda: (str(exited.wait(60)), ""), 0.001)
+
+    exit_.assert_called_once_with(0)
+    reported = json.loads(capsys.readouterr().out)
+    assert ("new", "Incomplete") == (reported["backup_id"], reported["archive"])
 
 
 def find(tmp_path: Path, name: str, *arguments: str) -> Any:

@@ -1,12 +1,14 @@
 """Scenario tests of the backup controller against fake Jobs and a fake object store."""
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import pytest
 
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.errors import OperatorError
+from support.k8s import fake_jobs
 from support.k8s.api_faults import Crash, InvariantViolation
 from support.k8s.fake_jobs import (
     CLUSTER,
@@ -70,6 +72,23 @@ def conditions(env: BackupEnvironment, name: str = "one") -> dict[str, tuple[str
 def stored_parts(env: BackupEnvironment, name: str = "one") -> int:
     """Return the number of stored parts: PARTS + 1 with the manifest, -1 if there is no data."""
     return env.store.get(env.status(name).get("backupID", ""), -1)
+
+
+@pytest.mark.parametrize(
+    ("verdict", "state"), [("Intact", "True"), ("Damaged", "False"), ("Incomplete", "Unknown")]
+)
+def test_archive_check_is_reported_and_the_backup_completes(
+    monkeypatch: pytest.MonkeyPatch, verdict: str, state: str
+) -> None:
+    reported = partial(fake_jobs.result, archive=verdict, archive_detail="found")
+    monkeypatch.setattr(fake_jobs, "result", reported)
+    env = with_backup(new_environment())
+
+    run(env)
+
+    assert "Completed" == env.status("one")["phase"]
+    assert "found" == env.status("one")["archiveCheckMessage"]
+    assert (state, verdict) == conditions(env)["ArchiveVerified"]
 
 
 def test_backup_completes_and_status_reports_job_result() -> None:
