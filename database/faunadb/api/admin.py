@@ -37,7 +37,7 @@ BODY_S = 30.0  # time to receive a request body
 AUDIT_REPEAT_S = 600.0
 _REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
-_ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log"})}  # GET paths by role
+_ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log", "/read-point"})}  # GET only
 _STATUS: dict[str, int] = {
     "invalid_request": 400,
     "certificate_required": 403,
@@ -92,6 +92,7 @@ class AdminServer:
         app.router.add_post("/compaction", self._compaction)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
         app.router.add_get("/log", self._log, allow_head=False)
+        app.router.add_get("/read-point", self._read_point, allow_head=False)
         app.router.add_get("/metrics", self._metrics, allow_head=False)
         app.router.add_get("/livez", self._livez)
         app.router.add_get("/readyz", self._readyz)
@@ -265,6 +266,9 @@ class AdminServer:
                 await response.write(chunk)
         await response.write_eof()
         return response
+
+    async def _read_point(self, _: web.Request) -> web.Response:
+        return _json_response(await self._administration.read_point())
 
     async def _metrics(self, request: web.Request) -> web.Response:
         """Render one scrape at a time, and rest afterwards, because anyone can request one."""

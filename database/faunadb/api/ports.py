@@ -27,6 +27,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    ReadPointReport,
     RootSecretSet,
     TransferLeaderRequest,
 )
@@ -138,6 +139,8 @@ class Administration(Protocol):
     async def transfer(self, request: TransferLeaderRequest) -> MemberName: ...
 
     async def confirm_clock(self) -> ClockReport: ...
+
+    async def read_point(self) -> ReadPointReport: ...
 
     async def set_root_secrets(self, request: RootSecretSet) -> None:
         """Accept these root secrets from now on, unless a later generation has been loaded."""

@@ -4,6 +4,7 @@
         {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries
         gap-{from:020d}-{to:020d}.json           entries that were lost before being archived
         {segment}.damaged                        a record that a segment is damaged
+        read-point.json                          the time up to which the archive is complete
 
 A restore or a quorum recovery starts a new incarnation, and each has its own folder, because its
 history may diverge from the previous one. Segments may overlap if two archivers ran at once. That
@@ -19,7 +20,7 @@ import hashlib
 import re
 import struct
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 import zstandard
@@ -30,6 +31,8 @@ from faunadb.raft.entries import Entry
 from faunadb.raft.records import decode_records, encode_records
 
 SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus one entry
+READ_POINT = "read-point.json"
+TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
 _LEVEL = 3
 _SKIPPABLE_FRAME = 0x184D2A50
 _FOLDER = re.compile(r"([0-9]{10})-([0-9a-f]{32})")
@@ -75,6 +78,21 @@ class Gap(msgspec.Struct, frozen=True):
     last: int = msgspec.field(name="to")
     reason: str = ""
     recorded_at: str = ""
+
+
+class ReadPointRecord(msgspec.Struct, frozen=True):
+    """A record that no transaction after the entry `index` has a time up to `ts`.
+
+    The archiver had passed `index` when it wrote the record. The default record claims nothing.
+    """
+
+    index: int = 0
+    ts: Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)] = 0
+    cluster: str = ""  # as `Manifest.cluster`
+
+    def complete_until(self, last_index: int) -> int:
+        """Return a time up to which the entries through `last_index` hold every write, or 0."""
+        return self.ts if last_index >= self.index else 0
 
 
 class ArchiveListing(NamedTuple):

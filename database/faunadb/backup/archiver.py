@@ -5,11 +5,16 @@ the last archived one. By default a segment is written when 16 MiB are buffered 
 buffered entry is 5 s old. Entries that every member has already compacted are recorded as a gap,
 both in the store and in `ArchiveStatus`.
 
+Every few seconds the archiver also obtains a read point from the leader, and overwrites one record
+with it. That makes the times after the last transaction recoverable. A read point may append a
+ceiling entry. Such entries hold no data, so they wait for the next segment instead of causing one.
+
 The store is the only persistent state. After a restart, the archiver lists it and continues. Each
 incarnation has its own folder (see `archive_format.py`).
 
 Invariants:
 - Each segment is durable before the next is written.
+- A read point is recorded only after every transaction before it is archived or in a gap.
 - An unavailable store pauses reading, and no buffered entry is dropped.
 
 Note: a gap is recorded only after every known member has responded, or after waiting a minute for
@@ -20,16 +25,19 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 import msgspec
 
 from faunadb.backup.archive_format import (
+    READ_POINT,
     SEGMENT_BYTES_MAX,
     ArchiveListing,
     Gap,
     Incarnation,
     Range,
+    ReadPointRecord,
     archive_folder,
     decode_segment,
     encode_gap,
@@ -49,11 +57,13 @@ from faunadb.backup.log_source import (
 from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import decode_payload, transactions_in
+from faunadb.model.codec import Payload, RaiseCeiling, decode_payload, transactions_in
+from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind
 
 READ_BYTES = 4 * MIB  # read size; bounds the memory used beyond one segment
 READY_LAG_S = 60.0
+CEILING_WAIT_S_MAX = 45.0  # an idle leader appends another kind of entry every 30 s
 PENDING_MAX = 10_000  # unarchived commit indexes tracked to compute the lag
 LogEvent = Callable[..., None]  # (event, **fields)
 
@@ -66,6 +76,7 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
     incarnation_salt: str = ""
     archived_index: int = 0
     archived_ts: int = 0
+    read_point_ts: int = 0  # the last read point that this process recorded in the incarnation
     commit: int = 0
     lag_s: float = 0.0
     gaps: list[Gap] = msgspec.field(default_factory=list)
@@ -79,13 +90,14 @@ class ArchiveLimits(NamedTuple):
 
     A segment is written at `segment_bytes`, or `every_s` after its first entry was read. Members
     are polled every `poll_s`. `gap_timeout_s` is the time to wait for unreachable members before
-    recording a gap.
+    recording a gap. A read point is requested at most every `read_point_s`.
     """
 
     segment_bytes: int = 16 * MIB
     every_s: float = 5.0
     poll_s: float = 0.5
     gap_timeout_s: float = 60.0
+    read_point_s: float = 5.0
 
 
 class MemberLogs(Protocol):
@@ -97,6 +109,10 @@ class MemberLogs(Protocol):
 
     async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
         """Read committed entries from `start` on. Raises `LogGone` or `MemberFailed`."""
+        ...
+
+    async def read_point(self, address: str) -> ReadPointReport:
+        """Obtain a read point from the leader. Raises `MemberFailed`."""
         ...
 
 
@@ -127,7 +143,7 @@ class Lag:
 class Archiver:
     """Archives the log of one cluster. Start `run` as a task, and call `status` at any time.
 
-    `salt` is passed to `encode_segment`.
+    `salt` is passed to `encode_segment`. `cluster` is the name that is recorded with read points.
     """
 
     def __init__(
@@ -139,14 +155,19 @@ class Archiver:
         log: LogEvent,
         *,
         salt: bytes = b"",
+        cluster: str = "",
     ) -> None:
-        self._salt = salt
+        self._salt, self._cluster = salt, cluster
         self._objects, self._source, self._limits, self._log = objects, source, limits, log
         self._status = ArchiveStatus(cluster_id=cluster_id)
         self._incarnation: Incarnation | None = None
         self._entries: list[Entry] = []  # read but not yet archived
         self._bytes = 0
         self._oldest_s = 0.0
+        self._has_only_ceilings = False  # whether there are `_entries`, and none holds data
+        self._point: ReadPointReport | None = None  # obtained but not yet recorded
+        self._point_due_s = 0.0
+        self._point_problem = ""
         self._has_listed = False
         self._lag = Lag(time.monotonic())
         self._gap_since_s = time.monotonic()  # when the suspected gap was first observed
@@ -156,9 +177,7 @@ class Archiver:
 
     def status(self) -> ArchiveStatus:
         """Return the current progress and lag."""
-        self._status.lag_s = round(
-            self._lag.seconds(self._status.archived_index, time.monotonic()), 1
-        )
+        self._status.lag_s = round(self._lag.seconds(self._complete_index, time.monotonic()), 1)
         return self._status
 
     @property
@@ -201,7 +220,7 @@ class Archiver:
         survey = await self._source.survey()
         # Write first, even if no member is reachable: the last entries of a lost cluster matter
         # most. This also stops further reads while the store is unavailable.
-        await self._write_when_due()
+        await self._write_when_due(has_leader=any(each.is_leader for each in survey.members))
         incarnation = _newest_reported(survey)
         if self._incarnation is None or incarnation.number > self._incarnation.number:
             await self._write()
@@ -214,6 +233,27 @@ class Archiver:
         while await self._read(members, survey):
             await self._write_when_due()
         await self._write_when_due()
+        try:
+            await self._advance_read_point(members)
+        except (MemberFailed, StoreFailed) as problem:
+            if str(problem) != self._point_problem:
+                self._log("read_point_failed", level="warning", error=str(problem))
+            self._point_problem = str(problem)
+
+    async def _advance_read_point(self, members: list[MemberLogStatus]) -> None:
+        """Record the last read point once the archive has reached it, and request the next."""
+        if self._point is not None and self._point.index <= self._complete_index:
+            record = ReadPointRecord(self._status.archived_index, self._point.ts, self._cluster)
+            self._point = None
+            key = f"{self._folder}/{READ_POINT}"
+            await asyncio.to_thread(self._objects.put, key, msgspec.json.encode(record))
+            self._status.read_point_ts, self._point_problem = record.ts, ""
+        leaders = [each for each in members if each.is_leader]
+        if self._point is None and leaders and time.monotonic() >= self._point_due_s:
+            self._point_due_s = time.monotonic() + self._limits.read_point_s
+            point = await self._source.read_point(max(leaders, key=attrgetter("commit")).address)
+            if (point.incarnation, point.incarnation_salt) == self._current:
+                self._point = point
 
     # ------------------------------------------------------------ reading
 
@@ -246,6 +286,8 @@ class Archiver:
 
     def _buffer(self, entries: list[Entry]) -> None:
         assert entries[0].index == self._next, "the batch must start at the requested index"
+        if not self._entries or self._has_only_ceilings:
+            self._has_only_ceilings = all(isinstance(_payload(e), RaiseCeiling) for e in entries)
         if not self._entries:
             self._oldest_s = time.monotonic()
         self._entries += entries
@@ -276,8 +318,10 @@ class Archiver:
 
     # ------------------------------------------------------------ writing
 
-    async def _write_when_due(self) -> None:
+    async def _write_when_due(self, *, has_leader: bool = True) -> None:
         waited_s = time.monotonic() - self._oldest_s
+        if self._has_only_ceilings and has_leader and waited_s < CEILING_WAIT_S_MAX:
+            return
         if self._entries and (
             self._bytes >= self._limits.segment_bytes or waited_s >= self._limits.every_s
         ):
@@ -289,7 +333,7 @@ class Archiver:
             return
         folder, entries = self._folder, self._entries
         segment = await asyncio.to_thread(self._put, folder, entries)
-        self._entries, self._bytes = [], 0
+        self._entries, self._bytes, self._has_only_ceilings = [], 0, False
         self._status.archived_index = segment
         self._status.archived_ts = _last_ts(entries) or self._status.archived_ts
         self._log(
@@ -324,6 +368,11 @@ class Archiver:
     def _next(self) -> int:
         return 1 + (self._entries[-1].index if self._entries else self._status.archived_index)
 
+    @property
+    def _complete_index(self) -> int:
+        """The index up to which no entry with data is waiting to be archived."""
+        return self._next - 1 if self._has_only_ceilings else self._status.archived_index
+
     def _newest_incarnation(self) -> Incarnation | None:
         cluster_id = self._status.cluster_id
         found = {
@@ -346,6 +395,7 @@ class Archiver:
         self._status.incarnation, self._status.incarnation_salt = incarnation
         self._status.archived_index, self._status.archived_ts = found.last, last_ts
         self._status.commit, self._status.gaps = 0, gaps
+        self._status.read_point_ts, self._point = 0, None
         self._lag = Lag(time.monotonic())
         self._log(
             "archiving_incarnation", incarnation=incarnation.number, archived_index=found.last
@@ -387,12 +437,13 @@ def _newest_reported(survey: Survey) -> Incarnation:
 def _last_ts(entries: list[Entry]) -> int:
     """Return the timestamp of the last decodable transaction, or 0 if there is none."""
     for entry in reversed(entries):
-        if entry.kind is not EntryKind.DATA:
-            continue
-        try:
-            transactions = transactions_in(decode_payload(entry.payload))
-        except Malformed:
-            continue  # written by a newer version; it is archived regardless
-        if transactions:
+        if transactions := transactions_in(_payload(entry)):
             return transactions[-1].ts
     return 0
+
+
+def _payload(entry: Entry) -> Payload | None:
+    try:
+        return decode_payload(entry.payload) if entry.kind is EntryKind.DATA else None
+    except Malformed:
+        return None  # written by a newer version; it is archived regardless

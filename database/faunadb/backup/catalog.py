@@ -5,8 +5,9 @@ backups and its log archive. A restore or a quorum recovery abandons a timeline 
 Several timelines, even of different cluster IDs, can have the same cluster name.
 
 Each usable backup can recover a window of time, from its last transaction to the last one that the
-archive holds without a gap. Every point in time belongs to the timeline that was current at that
-time, so the windows of one cluster never overlap.
+archive holds without a gap. If that reaches the archiver's read point, the window extends to it.
+Every point in time belongs to the timeline that was current at that time, so the windows of one
+cluster never overlap.
 
 A cluster that started from copied volumes keeps the original's cluster ID and writes to a subfolder
 `copy-…`. It may be the only one left, so the catalog includes it, as a cluster of its own.
@@ -30,8 +31,10 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.archive_format import (
+    READ_POINT,
     ArchiveListing,
     Incarnation,
+    ReadPointRecord,
     Segment,
     archive_folder,
     gap_error_after,
@@ -42,7 +45,7 @@ from faunadb.backup.archive_format import (
 from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import DAMAGED, LOG, MANIFEST, Manifest, backup_folder
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
-from faunadb.backup.replay import claimed_summary, parse_time, transaction_times
+from faunadb.backup.replay import claimed_summary, parse_time, stored_read_point, transaction_times
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt, UnsupportedFormat
 
@@ -78,7 +81,7 @@ class Backup(msgspec.Struct, frozen=True):
 class Timeline(msgspec.Struct, frozen=True):
     """One incarnation of one cluster. `backups` are oldest first, and may be empty."""
 
-    cluster: str  # "namespace/name", "name", or "" if no backup records a name
+    cluster: str  # "namespace/name", "name", or "" if no backup or read point records a name
     cluster_id: str
     incarnation: Incarnation
     backups: tuple[Backup, ...]
@@ -86,6 +89,7 @@ class Timeline(msgspec.Struct, frozen=True):
     last_ts: int  # the last known transaction, whether or not it can be restored
     subfolder: str = ""  # the folder of a copy; "" for the store itself
     first_backup_us: int = 0  # even if that backup is damaged; 0 if no manifest is readable
+    read_point_us: int = 0  # the archiver's last read point, whether or not it can be restored
 
     @property
     def folder(self) -> str:
@@ -249,11 +253,16 @@ def _read_timeline(
     manifests: list[_Found],
     archive: Mapping[str, int],
 ) -> Timeline:
-    listing = parse_listing(name for name in archive if name.startswith(archive_folder(*key)))
+    folder, point = archive_folder(*key), ReadPointRecord()
+    listing = parse_listing(name for name in archive if name.startswith(folder))
+    if f"{folder}/{READ_POINT}" in archive:
+        point = stored_read_point(objects, folder)
+    if point.index > listing.last:  # the record may be newer than the listing
+        listing = parse_listing({*archive, *(each.key for each in objects.list(folder))})
     reader = _SegmentTimes(objects)
     manifests = sorted(manifests, key=lambda each: (each.manifest.index, each.manifest.created))
     backups = tuple(
-        msgspec.structs.replace(_with_window(manifest, listing, reader), key_id=key_id)
+        msgspec.structs.replace(_with_window(manifest, listing, point, reader), key_id=key_id)
         for manifest, key_id, damage in manifests
         if damage is None
     )
@@ -261,7 +270,8 @@ def _read_timeline(
     _, archived_ts = reader.end_of(list(searched))
     return Timeline(
         cluster=next(
-            (each.manifest.cluster for each in manifests[::-1] if each.manifest.cluster), ""
+            (each.manifest.cluster for each in manifests[::-1] if each.manifest.cluster),
+            point.cluster,
         ),
         cluster_id=key[0],
         incarnation=key[1],
@@ -269,6 +279,7 @@ def _read_timeline(
         archive_bytes=sum(archive.values()),
         last_ts=max([archived_ts, *(each.last_ts for each in backups)]),
         first_backup_us=min((parse_time(each.manifest.created) for each in manifests), default=0),
+        read_point_us=point.ts,
     )
 
 
@@ -306,7 +317,9 @@ class _SegmentTimes:
             return None
 
 
-def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTimes) -> Backup:
+def _with_window(
+    manifest: Manifest, listing: ArchiveListing, point: ReadPointRecord, reader: _SegmentTimes
+) -> Backup:
     covering = segments_covering(listing, manifest.index, None)
     path, archived_ts = reader.end_of(covering)
     last_index, last_ts = (
@@ -315,9 +328,12 @@ def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTi
     )
     if len(path) < len(covering):
         limit = f"the archive segment after entry {last_index} is damaged"
+    elif gap := gap_error_after(listing, last_index):
+        limit = gap.detail
+    elif last_index < (end := max(point.index, listing.last)):
+        limit = f"entries {last_index + 1} to {end} are missing at the end of the archive"
     else:
-        gap = gap_error_after(listing, last_index)
-        limit = gap.detail if gap else ""
+        limit = ""
     from_us = manifest.last_ts
     if not manifest.open_for_clients:
         # The backup was taken just after a restore. Its last transaction is the restore point,
@@ -325,7 +341,7 @@ def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTi
         from_us = max(from_us, parse_time(manifest.created))
     refusal = next((reader.refusals[each] for each in path if each in reader.refusals), "")
     is_cut = len(path) < len(covering) or listing.damaged_at(last_index + 1) is not None
-    window = from_us, max(from_us, last_ts)
+    window = from_us, max(from_us, last_ts, 0 if refusal else point.complete_until(last_index))
     return Backup(manifest, *window, last_index, last_ts, limit, refusal, is_cut_by_damage=is_cut)
 
 
@@ -338,10 +354,9 @@ def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
         for each in timelines
     ]
     began: dict[str, int] = {}
-    for each in timelines:
-        if each.first_backup_us:
-            began.setdefault(each.folder, began_us(each))
-    timelines.sort(key=lambda each: (each.cluster, began.get(each.folder, 0), each.folder))
+    for each in sorted(timelines, key=lambda each: not each.first_backup_us):
+        began.setdefault(each.folder, began_us(each))
+    timelines.sort(key=lambda each: (each.cluster, began[each.folder], each.folder))
     # Clusters that only share a name may have run at the same time, so they are kept apart.
     covered_us: dict[tuple[str, str], int] = {}
     for each in timelines:
@@ -350,10 +365,10 @@ def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
             msgspec.structs.replace(backup, from_us=max(backup.from_us, after_us + 1))
             for backup in each.backups
         )
-        covered_us[each.cluster, each.folder] = max(after_us, each.last_ts)
+        covered_us[each.cluster, each.folder] = max(after_us, each.last_ts, each.read_point_us)
         yield msgspec.structs.replace(each, backups=backups)
 
 
 def began_us(timeline: Timeline) -> int:
-    """Return the time of a timeline's first backup or, without any, of its last transaction."""
-    return timeline.first_backup_us or timeline.last_ts
+    """Return the time of a timeline's first backup or, without any, of its last activity."""
+    return timeline.first_backup_us or timeline.last_ts or timeline.read_point_us

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.backup.archive_format import decode_segment, parse_listing
+from faunadb.backup.archive_format import READ_POINT, decode_segment, parse_listing
 from faunadb.backup.encryption import (
     Keyring,
     Refused,
@@ -91,7 +91,9 @@ def _bound_name(key: str) -> str:
 
 
 def _summary(key: str, data: memoryview) -> bytes:
-    """Return what the catalog needs to know about a manifest or a segment, or else b""."""
+    """Return what the catalog needs to know about an object, which may be b""."""
+    if key.endswith(f"/{READ_POINT}"):
+        return bytes(data)
     try:
         if key.endswith(f"/{MANIFEST}"):
             return encode_manifest(redacted(decode_manifest(data, key)))

@@ -3,7 +3,8 @@
 `survey` sends `GET /cluster` to all known members concurrently. It starts with the configured
 addresses, learns the leader from followers, and learns the other members from the leader's
 committed configuration. Survey results are never cached. `rank_members` prefers an up-to-date
-follower to the leader. `read` fetches entries with `GET /log?from=INDEX`.
+follower to the leader. `read` fetches entries with `GET /log?from=INDEX`, and `read_point` sends
+`GET /read-point`.
 
 Note: member names in the configuration refer to the peer port. Every discovered member is assumed
 to use the same admin port as the first configured address.
@@ -15,12 +16,14 @@ from types import TracebackType
 from typing import Any, NamedTuple, Self
 
 import aiohttp
+import msgspec
 
 from faunadb.backup.archive_format import Incarnation
 from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, with_port
+from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
@@ -135,6 +138,17 @@ class LogSource:
             raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
         except Malformed as error:
             raise MemberFailed(f"{address}: {error}") from error
+
+    async def read_point(self, address: str) -> ReadPointReport:
+        """Obtain a read point from the leader at `address`. Raises `MemberFailed`."""
+        url = f"https://{address}/read-point"
+        try:
+            status, body = await self._open().get(url, timeout_s=SURVEY_TIMEOUT_S)
+            if status != 200:
+                raise MemberFailed(f"{address}: {status} {body}")
+            return msgspec.convert(body, ReadPointReport)
+        except (OSError, ValueError, msgspec.MsgspecError) as error:
+            raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
 
     def _open(self) -> AdminClient:
         """Return the client, which the first call creates. Raises OSError."""

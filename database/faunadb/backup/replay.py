@@ -10,8 +10,8 @@ A target is a log index or a time. For a time, the replay includes every transac
 including that time, even if that is only a part of a log entry. Only the backup's own incarnation
 is replayed, because another may have a different history.
 
-Note: a target time is reachable only if the archive contains a transaction at or after it. An
-archive that ends earlier may be missing transactions before the target.
+Note: a target time is reachable only if the archive contains a transaction or a read point at or
+after it. An archive that ends earlier may be missing transactions before the target.
 """
 
 import datetime as dt
@@ -23,9 +23,12 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.archive_format import (
+    READ_POINT,
     SEGMENT_BYTES_MAX,
+    TIME_US_MAX,
     ArchiveListing,
     Incarnation,
+    ReadPointRecord,
     Segment,
     TargetUnreachable,
     archive_folder,
@@ -35,9 +38,9 @@ from faunadb.backup.archive_format import (
     parse_listing,
     segments_covering,
 )
-from faunadb.backup.encryption import Refused
+from faunadb.backup.encryption import KEY_REQUIRED, Refused
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.object_store import ObjectStore
+from faunadb.backup.object_store import ObjectMissing, ObjectStore
 from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
@@ -58,7 +61,7 @@ BATCH_ENTRIES = 1000  # entries applied per write transaction
 # How far a timestamp can be ahead of real time: the allowance for clients plus the ceiling's
 # margin.
 CLOCK_LEAD_US_MAX = 61_000_000
-_TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
+READ_POINT_BYTES_MAX = 64 * 1024
 
 
 @dataclass(frozen=True)
@@ -117,13 +120,15 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
     _check_not_before(manifest, target)
     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
     folder = archive_folder(manifest.cluster_id, incarnation)
+    point = stored_read_point(objects, folder)  # first, so that the listing has its entries
     listing = parse_listing(_keys(objects, folder))
     path: list[Segment] = []
     if target.index is not None:
         path = segments_covering(listing, manifest.index, target.index)
     elif target.ts_us is not None and target.ts_us > manifest.last_ts:
         path = segments_covering(listing, manifest.index, None)
-        _check_reaches(objects, listing, path, manifest, target.ts_us)
+        if point.complete_until(path[-1].last if path else manifest.index) < target.ts_us:
+            _check_reaches(objects, listing, path, manifest, target.ts_us)
     return Plan(manifest, target, tuple(path), _highest_archived_us(objects, manifest.cluster_id))
 
 
@@ -162,6 +167,23 @@ def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
     return _times(_read(objects, segment))
 
 
+def stored_read_point(objects: ObjectStore, folder: str) -> ReadPointRecord:
+    """Return an archive's read point, or the default if it has no valid one. Raises `StoreFailed`.
+
+    Without keys, the result is the unauthenticated summary of an encrypted record.
+    """
+    try:
+        data = bytes(objects.get(f"{folder}/{READ_POINT}", READ_POINT_BYTES_MAX))
+    except Refused as refused:
+        data = refused.summary if refused.reason == KEY_REQUIRED else b""
+    except ObjectMissing:
+        data = b""
+    try:
+        return msgspec.json.decode(data, type=ReadPointRecord)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return ReadPointRecord()
+
+
 def summarize_entries(entries: Sequence[Entry]) -> SegmentSummary:
     """Return the summary of a segment's entries. Raises `Corrupt`."""
     payloads = [_payload(entry) for entry in entries]
@@ -178,7 +200,7 @@ def claimed_summary(refused: Refused) -> SegmentSummary | None:
         summary = msgspec.json.decode(refused.summary, type=SegmentSummary)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
-    return summary if 0 <= summary.last_ts <= summary.highest_us <= _TIME_US_MAX else None
+    return summary if 0 <= summary.last_ts <= summary.highest_us <= TIME_US_MAX else None
 
 
 def parse_time(text: str) -> int:
@@ -194,7 +216,7 @@ def parse_time(text: str) -> int:
     if found is None or found.tzinfo is None:
         raise ValueError(f"{text!r} is not a time like 2026-11-22T10:00:00Z")
     us = (found - dt.datetime(1970, 1, 1, tzinfo=dt.UTC)) // dt.timedelta(microseconds=1)
-    if not 0 <= us <= _TIME_US_MAX:
+    if not 0 <= us <= TIME_US_MAX:
         raise ValueError(f"{text!r} is not between the years 1970 and 9999")
     return us
 
@@ -346,8 +368,10 @@ def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
     `CLOCK_LEAD_US_MAX`. The backup and the entries before that segment thus remain restorable.
     The summary of a segment that predates the configured keys can only lower that assumption.
     """
-    highest, folders_done = 0, set[str]()
-    segments = parse_listing(_keys(objects, f"{cluster_id}/{LOG}")).segments
+    keys = list(_keys(objects, f"{cluster_id}/{LOG}"))
+    folders = [key.rpartition("/")[0] for key in keys if key.endswith(f"/{READ_POINT}")]
+    highest = max((stored_read_point(objects, each).ts for each in folders), default=0)
+    segments, folders_done = parse_listing(keys).segments, set[str]()
     for segment in sorted(segments, key=lambda each: each.last, reverse=True):
         folder = segment.key.rpartition("/")[0]
         if folder in folders_done:

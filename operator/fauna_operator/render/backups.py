@@ -165,6 +165,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
         f"--cluster-id={cluster.cluster_id}",
+        f"--cluster-name={desired.namespace}/{desired.name}",
         f"--listen=:{names.ARCHIVE_PORT}",
         *(() if desired.spec.backup.archive.enabled else ("--check-only",)),
     ]

@@ -5,7 +5,13 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from faunadb.backup.archive_format import Incarnation, archive_folder, encode_segment
+from faunadb.backup.archive_format import (
+    READ_POINT,
+    Incarnation,
+    ReadPointRecord,
+    archive_folder,
+    encode_segment,
+)
 from faunadb.backup.manifest import MANIFEST, backup_folder, encode_manifest
 from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.replay import format_time
@@ -90,6 +96,13 @@ class History:
         segment, block = encode_segment(folder, entries)
         self.objects.put(segment.key, block)
         return segment.key
+
+    def read_point(self, index: int, at: float) -> str:
+        """Record a read point at minute `at` after the entry `index`, and return its key."""
+        folder = archive_folder(self.cluster_id, Incarnation(self.incarnation, self.salt))
+        record = ReadPointRecord(index, minute(at), self.cluster)
+        self.objects.put(f"{folder}/{READ_POINT}", msgspec.json.encode(record))
+        return f"{folder}/{READ_POINT}"
 
     def restored_to(self, index: int) -> "History":
         """Return the next incarnation, which an in-place restore to `index` starts."""

@@ -65,7 +65,7 @@ def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:
         return recovery
     if recovery.windows:
         *earlier, (first_us, last_us) = recovery.windows
-        windows = (*earlier, (first_us, max(last_us, status.archived_ts)))
+        windows = (*earlier, (first_us, max(last_us, status.archived_ts, status.read_point_ts)))
         recovery = replace(recovery, windows=windows)
     if status.lag_s <= READY_LAG_S:
         return recovery

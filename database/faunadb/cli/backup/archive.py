@@ -3,7 +3,7 @@
 It also applies archive retention and serves three endpoints:
 
     GET /readyz   200 while the archive lags by at most 60 s, and always with --check-only
-    GET /status   archived_index, archived_ts, commit, lag_s, gaps, problem, recovery
+    GET /status   archived_index, archived_ts, read_point_ts, commit, lag_s, gaps, problem, recovery
     GET /metrics  the same facts for Prometheus
 
 They use plain HTTP because they expose no secrets and the kubelet has no client certificate.
@@ -72,7 +72,15 @@ async def _archive(
     tls_dir: Path = options["tls_dir"]
     async with LogSource(members, tls_dir, options["cluster_id"]) as source:
         salt = os.urandom(16) if options["encryption_key_dir"] else b""
-        archive = Archiver(options["cluster_id"], objects, source, limits, logger.event, salt=salt)
+        archive = Archiver(
+            options["cluster_id"],
+            objects,
+            source,
+            limits,
+            logger.event,
+            salt=salt,
+            cluster=options["cluster_name"],
+        )
         checker = StoreChecker(objects, archive.status, archives=not options["check_only"])
         listener = HttpListener(_status_application(archive, checker), HttpLimits())
         port = await listener.start(listen.host, listen.port)

@@ -384,6 +384,12 @@ def prune_backups(**options: Any) -> None:
     help="Listen address for /readyz, /status and /metrics.",
 )
 @click.option(
+    "--cluster-name",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Name that identifies the archive in the store while it has no backup.",
+)
+@click.option(
     "--check-only",
     is_flag=True,
     help="Do not archive. Only report which times the object store can restore.",

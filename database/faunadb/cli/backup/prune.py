@@ -85,4 +85,4 @@ def prune(
 
 def _last_active_us(timeline: Timeline) -> int:
     backups = (max(each.created_us, each.to_us) for each in timeline.backups)
-    return max([timeline.last_ts, timeline.first_backup_us, *backups])
+    return max([timeline.last_ts, timeline.read_point_us, timeline.first_backup_us, *backups])

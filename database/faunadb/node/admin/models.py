@@ -312,6 +312,15 @@ class TransferLeaderRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=T
     to: int | None = None
 
 
+class ReadPointReport(msgspec.Struct, frozen=True):
+    """A guarantee that no transaction after the entry `index` has a time up to `ts`."""
+
+    incarnation: int
+    incarnation_salt: str
+    index: int
+    ts: int
+
+
 AdminErrorCode = Literal[
     "invalid_request",
     "not_leader",

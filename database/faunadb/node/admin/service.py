@@ -34,11 +34,13 @@ from faunadb.node.admin.models import (
     PeerReport,
     PositionReport,
     ProgressReport,
+    ReadPointReport,
     TransferLeaderRequest,
 )
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Outcome, Query
+from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
@@ -279,6 +281,21 @@ class MemberAdmin:
                 "a majority of the voters did not respond; retry when they are running",
             )
         return report
+
+    async def read_point(self) -> ReadPointReport:
+        """Issue one read timestamp (safety rules 8 and 9). This may append a ceiling entry."""
+        node, member = self._require_leader()
+        points: asyncio.Queue[ReadPoint] = asyncio.Queue(1)
+        node.act(lambda: member.leadership.read_point(ReadPointRequest(0, 1, 0), points.put_nowait))
+        try:
+            point = await asyncio.wait_for(points.get(), CONFIRM_TIMEOUT_S)
+        except TimeoutError:
+            point = ReadPoint(0, 0, 0)
+        if not point.ts:
+            raise AdminError("unavailable", "the leader could not confirm a read point; retry")
+        identity = member.identity
+        salt = identity.incarnation_salt.hex()
+        return ReadPointReport(identity.incarnation, salt, point.index, point.ts)
 
     async def catch_up(self) -> None:
         """Wait until this member has applied everything that was committed before the call.

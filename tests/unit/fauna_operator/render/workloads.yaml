@@ -1,11 +1,11 @@
-encrypted: {archive: 9758f49d0dc2, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
+encrypted: {archive: 101496cf7d35, backup: 5abc2030a75d, delete: f3b94f3de286, inspect: fc6345c84368,
   listing: 8efb164c953b, restore: 6c099883af5e, validate: 5af24ea3bf56}
 minimal:
   archive:
     apiVersion: apps/v1
     kind: Deployment
     metadata:
-      annotations: {fauna.dev/template-hash: eebcb5222c9d}
+      annotations: {fauna.dev/template-hash: c8df365ce734}
       labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
       name: orders-archive
       namespace: default
@@ -18,14 +18,14 @@ minimal:
       strategy: {type: Recreate}
       template:
         metadata:
-          annotations: {fauna.dev/template-hash: eebcb5222c9d}
+          annotations: {fauna.dev/template-hash: c8df365ce734}
           labels: {app.kubernetes.io/managed-by: fauna-operator, fauna.dev/cluster: orders, fauna.dev/component: archive}
         spec:
           automountServiceAccountToken: false
           containers:
           - args: [archive, '--members=orders-1.orders-members.default.svc:8444,orders-2.orders-members.default.svc:8444,orders-3.orders-members.default.svc:8444',
-              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, '--listen=:8080',
-              --check-only, '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
+              --tls-dir=/etc/faunadb/tls, --cluster-id=6f1c2b0e9a7d4f53b8e1d2c3a4f5e607, --cluster-name=default/orders,
+              '--listen=:8080', --check-only, '--store=s3://backups', --credentials-dir=/etc/faunadb/store]
             image: faunadb:latest
             imagePullPolicy: IfNotPresent
             name: faunadb
@@ -409,9 +409,9 @@ minimal:
             name: data
           - emptyDir: {sizeLimit: 256Mi}
             name: tmp
-scheduled: {archive: 8985364a7355, backup: 5ae000600067, delete: 52242b53ca09, inspect: de83a2c52c48,
+scheduled: {archive: 8af93f40b61b, backup: 5ae000600067, delete: 52242b53ca09, inspect: de83a2c52c48,
   listing: 1fa45ed13911, restore: 2d69cefc88c5, validate: 67a3b38973eb}
-templated: {archive: 8e1698360fb7, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
+templated: {archive: af87a6f87699, backup: 49a1acb8a554, delete: c27139f37a51, inspect: 3826efa0c16f,
   listing: 8d3d7581a087, restore: 3c0500a4eb3d, validate: f59ac74a43ae}
-volume: {archive: a1257b29ec40, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
+volume: {archive: a88906674a2f, backup: 05ecc9ef0fce, delete: c7211bf853a6, inspect: fc6345c84368, listing: 031ab4366534,
   restore: 8cb2f40c942c, validate: 0e385b57e40c}

@@ -29,6 +29,7 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    ReadPointReport,
     RootSecretSet,
     TransferLeaderRequest,
 )
@@ -93,6 +94,9 @@ class FakeAdministration:
     async def confirm_clock(self) -> ClockReport:
         self._record({})
         return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
+
+    async def read_point(self) -> ReadPointReport:
+        return msgspec.convert(EXAMPLES["answer read-point"], ReadPointReport)
 
     async def set_root_secrets(self, request: RootSecretSet) -> None:
         self._record(request)
@@ -395,7 +399,7 @@ async def test_compacted_log_returns_410_with_the_first_index(admin: AdminFixtur
 
 async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path) -> None:
     context = client_context(folder / "ours/backup")
-    for path in ("/cluster", "/snapshot", "/log?from=1"):
+    for path in ("/cluster", "/snapshot", "/log?from=1", "/read-point"):
         assert 200 == (await admin.call("GET", path, context=context))[0]
     request_count = len(admin.administration.requests)
     for method, path in (

@@ -26,7 +26,9 @@ from faunadb.backup.log_source import (
     rank_members,
 )
 from faunadb.backup.object_store import FolderObjectStore, ObjectStore, StoredObject, StoreFailed
-from faunadb.model.codec import HashPoint, Transaction, encode_payload
+from faunadb.backup.replay import stored_read_point
+from faunadb.model.codec import HashPoint, RaiseCeiling, Transaction, encode_payload
+from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from support.backup import CLUSTER_ID, SALT, STARTED_US
 
@@ -39,6 +41,10 @@ FAST_LIMITS = ArchiveLimits(segment_bytes=1, every_s=0.0, poll_s=0.001, gap_time
 @pytest.fixture
 def anyio_backend() -> str:
     return "asyncio"
+
+
+def ceiling(index: int) -> Entry:
+    return Entry.make(Term(1), Index(index), EntryKind.DATA, encode_payload(RaiseCeiling(index)))
 
 
 def entry(index: int, term: int = 1) -> Entry:
@@ -66,6 +72,8 @@ class FakeMembers:
         self.reads: list[tuple[int, int]] = []
         self.batch_entries = 100
         self.surveys = 0
+        self.ceilings: set[int] = set()  # the entries that read points have appended
+        self.has_read_points = False
 
     async def survey(self) -> Survey:
         await asyncio.sleep(0)
@@ -90,9 +98,16 @@ class FakeMembers:
         if member.disconnects:
             return LogBatch(member.incarnation, member.commit, [])
         last = min(member.commit, start + self.batch_entries - 1)
-        return LogBatch(
-            member.incarnation, member.commit, [entry(at) for at in range(start, last + 1)]
-        )
+        entries = [(ceiling if at in self.ceilings else entry)(at) for at in range(start, last + 1)]
+        return LogBatch(member.incarnation, member.commit, entries)
+
+    async def read_point(self, address: str) -> ReadPointReport:
+        if not self.has_read_points:
+            raise MemberFailed("no read point")
+        member = self.members[int(address)]
+        member.commit += 1
+        self.ceilings.add(member.commit)
+        return ReadPointReport(*member.incarnation, member.commit, STARTED_US + member.commit)
 
 
 class FlakyObjectStore:
@@ -452,3 +467,30 @@ async def test_retention_is_not_enabled_until_a_member_is_reached(tmp_path: Path
         await harness.until(harness.archive.has_connected.is_set)
     finally:
         await harness.stop()
+
+
+async def test_read_points_of_an_idle_cluster_add_one_object(make_harness: MakeHarness) -> None:
+    member = Member(commit=5, is_leader=True)
+    harness = make_harness(member, limits=FAST_LIMITS._replace(read_point_s=0.0))
+    await harness.until(lambda: harness.members.surveys > 3)
+    assert (5, "") == (harness.archive.status().archived_index, harness.archive.status().problem)
+    assert 1 == [event for event, _ in harness.events].count("read_point_failed")
+
+    harness.members.has_read_points = True
+    await harness.until(lambda: harness.archive.status().read_point_ts > STARTED_US + 15)
+    assert 1 == len(harness.listing().segments)
+    assert 5 == stored_read_point(harness.objects, archive_folder(CLUSTER_ID, FIRST)).index
+
+    member.reachable = False
+    await harness.until_archived(15)
+
+
+async def test_read_point_waits_for_the_writes_before_it(make_harness: MakeHarness) -> None:
+    limits = ArchiveLimits(every_s=HANG_S, poll_s=0.001, read_point_s=0.0)
+    harness = make_harness(Member(commit=5, is_leader=True), limits=limits)
+    harness.members.has_read_points = True
+    await harness.until(lambda: harness.members.surveys > 5)
+    assert [] == [*harness.objects.list("")]
+
+    await harness.archive.finish()
+    await harness.until(lambda: harness.archive.status().read_point_ts)
