@@ -118,6 +118,7 @@ class UnusableBackup(NamedTuple):
     claimed_cluster: str = ""  # the unauthenticated name in a refused manifest
     is_refused: bool = False  # its manifest failed authentication
     is_incomplete: bool = False  # it has no manifest
+    created_us: int = 0  # 0 if the manifest is missing or unreadable
 
 
 class Catalog(NamedTuple):
@@ -134,7 +135,10 @@ class Catalog(NamedTuple):
             kept = tuple(each for each in timeline.backups if each.manifest is not manifest)
             if len(kept) < len(timeline.backups):
                 ids = timeline.folder, manifest.backup_id
-                unusable.append(UnusableBackup(*ids, problem, manifest.last_ts))
+                created_us = parse_time(manifest.created)
+                unusable.append(
+                    UnusableBackup(*ids, problem, manifest.last_ts, created_us=created_us)
+                )
             timelines.append(msgspec.structs.replace(timeline, backups=kept))
         return self._replace(timelines=tuple(timelines), unusable=tuple(unusable))
 
@@ -210,7 +214,7 @@ def _read_backup(
         if found is None:
             problem = "incomplete: it is in progress or was interrupted"
             return UnusableBackup(*ids, problem, is_incomplete=True)
-        parse_time(found.manifest.created)
+        created_us = parse_time(found.manifest.created)
     except Refused as error:
         name = ""
         with suppress(Corrupt):
@@ -222,7 +226,9 @@ def _read_backup(
         detail = error.detail if isinstance(error, Corrupt) else str(error)
         return unread(f"damaged: {detail}")
     problem = next(_damaged_objects(found.manifest, sizes), "")
-    damage = UnusableBackup(*ids, f"damaged: {problem}", found.manifest.last_ts)
+    damage = UnusableBackup(
+        *ids, f"damaged: {problem}", found.manifest.last_ts, created_us=created_us
+    )
     return found._replace(damage=damage if problem else None)
 
 

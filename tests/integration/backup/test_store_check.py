@@ -1,5 +1,6 @@
 """The archiver's report of the recoverable times, with a real member."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -15,16 +16,12 @@ def test_report_follows_the_store_from_an_outage_at_startup(tmp_path: Path) -> N
     store = tmp_path / "store"
     store.write_text("no folder")
     with cluster(1) as members, running_archiver(members, store, members.members) as archive:
-
-        def wait_for_reason(reason: str) -> None:
-            wait_until(lambda: archive.status().get("recovery", {}).get("reason") == reason, reason)
-
-        wait_for_reason("StoreUnavailable")
+        archive.wait_for_reason("StoreUnavailable")
         store.unlink()
-        wait_for_reason("NoBackup")
+        archive.wait_for_reason("NoBackup")
         assert 200 == members.leader().query('Collection.create({name: "Mark"})').status
         create_backup(members, store)
-        wait_for_reason("")
+        archive.wait_for_reason("")
         ts = write_mark(members, "first")
         wait_until(lambda: archive.status()["recovery"]["windows"][-1][1] >= ts, "the last time")
 
@@ -37,3 +34,19 @@ def test_report_follows_the_store_from_an_outage_at_startup(tmp_path: Path) -> N
         code, result = run_restore(store, members, tmp_path / "data", *target, address=address)
         assert 0 == code, result
         assert ts <= result["txn_ts"] <= idle_us
+
+        shutil.rmtree(store / members.cluster_id, ignore_errors=True)
+        archive.wait_for_reason("NoBackup")
+        assert [] == archive.status()["recovery"]["windows"]
+        create_backup(members, store)
+        archive.wait_for_reason("")
+
+
+def test_check_only_reports_the_store_and_archives_nothing(tmp_path: Path) -> None:
+    with cluster(1) as members:
+        create_backup(members, tmp_path)
+        with running_archiver(members, tmp_path, members.members, "--check-only") as archive:
+            archive.wait_for_reason("")
+            assert archive.is_ready()
+            assert "faunadb_archiver_last_recoverable_timestamp_seconds " in archive.metrics()
+        assert not (tmp_path / members.cluster_id / "log").exists()

@@ -36,14 +36,16 @@ from support.process.cluster import (
 class ArchiveProcess:
     """A `faunadb archive` process that writes to `store`."""
 
-    def __init__(self, source: Cluster, store: Path, seeds: Sequence[MemberProcess]) -> None:
+    def __init__(
+        self, source: Cluster, store: Path, seeds: Sequence[MemberProcess], *options: str
+    ) -> None:
         host = free_addresses(1)[0]
         self._listen = f"{host.host}:{host.admin_port}"
         members = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in seeds)
         self._args = [
             *("archive", "--members", members, "--cluster-id", source.cluster_id),
             *("--tls-dir", str(source.folder / "tls" / "backup"), "--store", f"file://{store}"),
-            *("--listen", self._listen, "--flush-interval", "2"),
+            *("--listen", self._listen, "--flush-interval", "2", *options),
         ]
         self._log = LOGS / source.folder.name / "archive.log"
         self._process: subprocess.Popen[bytes] | None = None
@@ -71,6 +73,13 @@ class ArchiveProcess:
         except OSError:
             return {}
 
+    def metrics(self) -> str:
+        with urllib.request.urlopen(f"http://{self._listen}/metrics", timeout=10) as response:
+            return str(response.read().decode())
+
+    def wait_for_reason(self, reason: str) -> None:
+        wait_until(lambda: self.status().get("recovery", {}).get("reason") == reason, reason)
+
     def is_ready(self) -> bool:
         try:
             with urllib.request.urlopen(f"http://{self._listen}/readyz", timeout=10) as response:
@@ -84,9 +93,9 @@ class ArchiveProcess:
 
 @contextlib.contextmanager
 def running_archiver(
-    source: Cluster, store: Path, seeds: Sequence[MemberProcess]
+    source: Cluster, store: Path, seeds: Sequence[MemberProcess], *options: str
 ) -> Iterator[ArchiveProcess]:
-    archive = ArchiveProcess(source, store, seeds)
+    archive = ArchiveProcess(source, store, seeds, *options)
     archive.start()
     try:
         yield archive

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment, parse_listing
 from faunadb.backup.archiver import ArchiveStatus
-from faunadb.backup.catalog import catalog_of
+from faunadb.backup.catalog import Catalog, catalog_of
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import DAMAGED, MIB
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
@@ -38,6 +38,7 @@ class StoreChecker:
         self._checked_stretch: object = None
         self._read_sizes: dict[str, int] = {}  # by segment key, least recently read first
         self._refused: set[str] = set()  # segments that the configured keys cannot read
+        self._created_us: dict[str, int] = {}  # of the backups in the last check, by ID
 
     def recovery(self) -> Recovery:
         """Return the result of the last check, with the archiver's progress since then."""
@@ -78,8 +79,22 @@ class StoreChecker:
         checked_us = time.time_ns() // 1000
         sizes = dict(self._objects.list(status.cluster_id))
         sizes |= {key + DAMAGED: 0 for key in self._find_damage(sizes)}
-        found = assess(catalog_of(self._objects, sizes.items()), status, archives=self.archives)
+        catalog = self._with_creation_times(catalog_of(self._objects, sizes.items()))
+        found = assess(catalog, status, archives=self.archives)
         return replace(found, checked_us=checked_us, stored_bytes=sum(sizes.values()))
+
+    def _with_creation_times(self, catalog: Catalog) -> Catalog:
+        """Date each backup whose manifest has become unreadable since an earlier check."""
+        unusable = tuple(
+            each._replace(created_us=self._created_us.get(each.backup_id, 0))
+            if each.has_unread_manifest
+            else each
+            for each in catalog.unusable
+        )
+        usable = (each for timeline in catalog.timelines for each in timeline.backups)
+        self._created_us = {each.manifest.backup_id: each.created_us for each in usable}
+        self._created_us |= {each.backup_id: each.created_us for each in unusable}
+        return catalog._replace(unusable=unusable)
 
     def _find_damage(self, sizes: dict[str, int]) -> set[str]:
         """Read some segments, and return the keys of the unusable ones that had no record."""

@@ -54,7 +54,7 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
     elif archives:
         reason, message = _archive_fault(current[-1], status.archived_index)
     else:
-        reason, message = "", ""
+        reason, message = _newest_backup_fault(catalog, current[-1])
     windows = tuple(sorted(window for each in timelines for window in each.windows()))
     return Recovery(windows=windows, reason=reason, message=message, needs_backup=bool(reason))
 
@@ -80,6 +80,16 @@ def _without_backup(catalog: Catalog, incarnation: int) -> tuple[Reason, str]:
         if not each.is_incomplete:
             return "BackupDamaged", f"{missing}: backup {each.backup_id} is {each.problem}"
     return "NoBackup", f"{missing}; take a backup"
+
+
+def _newest_backup_fault(catalog: Catalog, timeline: Timeline) -> tuple[Reason, str]:
+    """Return why the newest backup cannot be restored, or empty strings if it can."""
+    usable_us = max(each.created_us for each in timeline.backups)
+    for each in catalog.unusable:
+        if each.created_us > usable_us:
+            problem = f"backup {each.backup_id} is {each.problem}"
+            return "BackupDamaged", f"{problem}; only older backups are usable, so take a backup"
+    return "", ""
 
 
 def _archive_fault(timeline: Timeline, archived_index: int) -> tuple[Reason, str]:

@@ -98,3 +98,17 @@ def test_wrong_or_missing_key_is_reported_but_not_recorded(tmp_path: Path) -> No
     keyless = EncryptedStore(FolderObjectStore(tmp_path / "store"), None)
     archive.checker = StoreChecker(keyless, lambda: archive.status, archives=False)
     assert ("BackupDamaged", ()) == (archive.check().reason, archive.check().windows)
+
+
+@pytest.mark.parametrize("name", ["part", "manifest"])
+def test_without_archiving_a_damaged_newest_backup_is_reported(tmp_path: Path, name: str) -> None:
+    archive = Archive(tmp_path)
+    archive.checker = StoreChecker(archive.objects, lambda: archive.status, archives=False)
+    keys = {"part": archive.history.backup("b2", 5), "manifest": f"{CLUSTER_ID}/b2/manifest.json"}
+    assert "" == archive.check().reason
+    (tmp_path / keys[name]).write_bytes(b"x")
+
+    for _ in range(2):
+        assert ("BackupDamaged", True) == (archive.check().reason, archive.check().needs_backup)
+    archive.history.backup("b3", 6)
+    assert "" == archive.check().reason
