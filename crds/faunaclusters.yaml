@@ -1803,7 +1803,7 @@ spec:
                 memberWatermarks:
                   description: >-
                     The furthest log position observed on each member, updated about once a minute.
-                    A recovery uses it to compute a lower bound on data loss.
+                    A recovery uses it to avoid issuing a timestamp twice.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [memberID]

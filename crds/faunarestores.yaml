@@ -33,9 +33,12 @@ spec:
         - name: Restored
           type: integer
           jsonPath: .status.restoredIndex
-        - name: Lost
-          type: integer
-          jsonPath: .status.minimumDataLoss.entries
+        - name: Lost After
+          type: string
+          jsonPath: .status.possibleDataLoss.after
+        - name: Lost Until
+          type: string
+          jsonPath: .status.possibleDataLoss.until
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -626,25 +629,22 @@ spec:
                 stateHash:
                   description: The hash of the restored database state.
                   type: string
-                lostFromIndex:
+                possibleDataLoss:
                   description: >-
-                    The first Raft index that the restore does not include. Any entries from this
-                    index on are lost.
-                  type: integer
-                  format: int64
-                minimumDataLoss:
-                  description: >-
-                    A lower bound on the data loss, based on the log positions last observed on
-                    the members. The actual loss may be larger.
+                    The time range in which acknowledged writes may be lost. Only an in-place
+                    restore has one.
                   type: object
                   properties:
-                    entries:
+                    after:
                       description: >-
-                        The number of log entries that were observed beyond the restore point.
-                      type: integer
-                      format: int64
-                    observedAt:
-                      description: The time of that observation.
+                        The time of the last transaction that is known to be restored, or the Unix
+                        epoch if there is none.
+                      type: string
+                      format: date-time
+                    until:
+                      description: >-
+                        A time at which the cluster no longer accepted writes. In a dry run, the
+                        time of the dry run.
                       type: string
                       format: date-time
                 observedGeneration:

@@ -51,7 +51,8 @@ def lose_every_volume(env: BackupEnv) -> None:
     status = restores.await_phase(restore["metadata"]["name"], "Completed", "Failed")
     assert "Completed" == status["phase"], status
     point = f"restored to {status['restoredTime']} (entry {status['restoredIndex']})"
-    assert f"{point}, and any later writes are lost" in status["message"]
+    loss = status["possibleDataLoss"]
+    assert f"{point}; any writes between {loss['after']} and {loss['until']}" in status["message"]
     database.await_ready()
     events = env.cluster.kubectl("get", "events", "-n", env.namespace)
     assert re.search(f"Warning +AutoRestoreFinished .*{re.escape(point)}", events)

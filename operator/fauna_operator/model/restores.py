@@ -102,16 +102,18 @@ class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
-    """A lower bound on the log entries that a restore discards, and when they were observed."""
+    """The time range of the writes that a restore may discard. Times are RFC 3339."""
 
-    entries: int
-    observed_at: str
+    after: str  # the last restored transaction; the Unix epoch if there is none
+    until: str
 
+    @classmethod
+    def between(cls, last_write_us: int, now: float) -> "DataLoss":
+        """Return the range from the last restored transaction, which may be ahead of `now`."""
+        return cls(iso(last_write_us / 1e6), iso(max(now, last_write_us / 1e6)))
 
-def describe_loss(last_write_us: int, now: float) -> str:
-    """Return the time range of the writes that a restore to `last_write_us` would discard."""
-    first = iso(last_write_us / 1e6) if last_write_us else "the beginning"
-    return f"any writes between {first} and {iso(now)} would be lost"
+    def __str__(self) -> str:
+        return f"any writes between {self.after} and {self.until}"
 
 
 class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -135,8 +137,7 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     restored_index: int = 0
     restored_time: str = ""
     state_hash: str = ""
-    lost_from_index: int = 0
-    minimum_data_loss: DataLoss | None = None
+    possible_data_loss: DataLoss | None = None
     safety_backup_name: str = ""
     conditions: tuple[Mapping[str, Any], ...] = ()
 

@@ -271,8 +271,8 @@ class Metrics:
             RESOURCE_LABELS,
         )
         lost = _family(
-            "auto_restore_lost_entries",
-            "Lower bound on the number of log entries that the latest automatic restore lost.",
+            "auto_restore_possible_loss_seconds",
+            "Length of the time range in which the latest automatic restore may have lost writes.",
             RESOURCE_LABELS,
         )
         restores = filter(is_automatic, map(dict, self._resources.get("FaunaRestore", {}).values()))
@@ -286,8 +286,8 @@ class Metrics:
             started.add_metric((*key, status.get("phase", PENDING)), epoch(created))
             if status.get("phase") == COMPLETED and status.get("restoredTime"):
                 point.add_metric(key, epoch(status["restoredTime"]))
-            if status.get("phase") == COMPLETED and status.get("minimumDataLoss"):
-                lost.add_metric(key, status["minimumDataLoss"]["entries"])
+            if status.get("phase") == COMPLETED and (loss := status.get("possibleDataLoss")):
+                lost.add_metric(key, epoch(loss["until"]) - epoch(loss["after"]))
         yield from (started, point, lost)
 
     def _schedules(self) -> Metric:

@@ -43,7 +43,6 @@ from fauna_operator.model.restores import (
     ExternalBackup,
     RestoreRequest,
     RestoreStatus,
-    describe_loss,
     updated_restore_status,
 )
 from fauna_operator.policy import OperatorPolicy
@@ -302,7 +301,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float, desire
         return Step(delete=job)
     if job.state != "Complete":
         return _wait(request, now, job.progress("validating the backup"), job.cause)
-    return _after_validation(request, observed, job, now)
+    return _after_validation(request, job, now)
 
 
 def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
@@ -331,7 +330,7 @@ def _create_validation_job(request: RestoreRequest, desired: Desired, now: float
     return Step(create=_trial_job(request, desired))
 
 
-def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
+def _after_validation(request: RestoreRequest, job: Job, now: float) -> Step:
     """Store the selected point, then move on or, in a dry run, report the result."""
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
@@ -340,23 +339,16 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
     index, micros = int(job.result.get("index", 0)), int(job.result.get("txn_ts", 0))
-    loss = (
-        _minimum_data_loss(observed.target, index)
-        if request.spec.target.in_place is not None
-        else None
-    )
-    in_place = request.spec.target.in_place is not None
-    loss_text = describe_loss(micros, now) if in_place else "nothing would be lost"
+    loss = DataLoss.between(micros, now) if request.spec.target.in_place is not None else None
     return _update_status(
         request,
         now,
         phase=COMPLETED,
-        message=f"entry {index} would be restored; {loss_text}",
+        message=f"entry {index} would be restored; {loss or 'nothing'} would be lost",
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
         state_hash=str(job.result.get("state_hash", "")),
-        minimum_data_loss=loss,
-        lost_from_index=index + 1 if loss and loss.entries else 0,
+        possible_data_loss=loss,
     )
 
 
@@ -375,14 +367,6 @@ def _desired(request: RestoreRequest, observed: Observation, policy: OperatorPol
     return Desired.from_resource(
         {"metadata": metadata, "spec": new_cluster.spec}, policy.member_image
     )
-
-
-def _minimum_data_loss(target: TargetCluster | None, index: int) -> DataLoss | None:
-    watermarks = (target.status.get("memberWatermarks") if target is not None else None) or ()
-    highest = max(watermarks, key=lambda entry: int(entry["index"]), default=None)
-    if highest is None:
-        return None
-    return DataLoss(max(0, int(highest["index"]) - index), str(highest["observedAt"]))
 
 
 def _await_safety_backup(request: RestoreRequest, observed: Observation, now: float) -> Step:

@@ -9,9 +9,8 @@ from typing import Any
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
-from fauna_operator.model.dates import iso
 from fauna_operator.model.names import QUARANTINED
-from fauna_operator.model.restores import FAILED, DataLoss, RestoreRequest, updated_restore_status
+from fauna_operator.model.restores import FAILED, RestoreRequest, updated_restore_status
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
 # docs/internals/safety.md).
@@ -69,19 +68,6 @@ def quarantine(pvc: Pvc, why: str) -> Action:
     labels: dict[str, str | None] = {QUARANTINED: "true"}
     kind = "PersistentVolumeClaim"
     return Annotate(kind, pvc.name, pvc.uid, pvc.resource_version, labels=labels, why=why)
-
-
-def estimate_data_loss(view: View, index: int, *, except_member: int = 0) -> DataLoss | None:
-    """Return how many entries beyond `index` other members had, or None without watermarks."""
-    watermarks = [
-        watermark
-        for member_id, watermark in view.observed.watermarks.items()
-        if member_id != except_member
-    ]
-    if not watermarks:
-        return None
-    highest = max(watermarks, key=lambda watermark: watermark.index)
-    return DataLoss(max(0, highest.index - index), iso(highest.at))
 
 
 def min_timestamp(view: View) -> int:

@@ -100,7 +100,7 @@ def _bootstrap_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
     if source and "restored" in after and "restored" not in before:
         message = (
             f"restored the data of cluster {source['clusterID']} up to {source['time']}; "
-            "any later writes are lost"
+            "any writes between that time and the creation of this cluster are lost"
         )
         yield Event("ExistingBackupsRestored", message, warning=True)
 

@@ -129,7 +129,7 @@ def _restore_fields(desired: Desired, observed: Observed) -> Status:
 
 
 def _watermarks(observed: Observed, now: float) -> Status:
-    """Return `memberWatermarks`, from which a later recovery estimates its data loss.
+    """Return `memberWatermarks`, from which a later recovery takes its minimum timestamp.
 
     The field is refreshed once a minute, and more often while there is no leader.
     """

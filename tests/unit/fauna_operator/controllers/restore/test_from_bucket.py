@@ -11,6 +11,7 @@ from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
 from fauna_operator.model import names
+from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import ANY_LABELS, Labels, Object
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.metrics import Metrics
@@ -202,14 +203,16 @@ def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
     flags, status = job_flags(env, f"{name}-validate"), env.objects[names.KIND, NAME]["status"]
     assert (status["clusterID"], "1") == (flags["--from-cluster-id"], flags["--from-incarnation"])
     message = restore_status(env, name)["message"]
-    assert f"(entry {RESTORED_LAST}), and any later writes are lost" in message
+    loss = restore_status(env, name)["possibleDataLoss"]
+    assert f"(entry {RESTORED_LAST}); any writes between {loss['after']} and " in message
     metrics = Metrics()
     metrics.record_list("FaunaRestore", NAMESPACE, of_kind(env, "FaunaRestore"))
-    labels, lost = f'name="{NAME}",namespace="{NAMESPACE}"', restore_status(env, name)
+    labels = f'name="{NAME}",namespace="{NAMESPACE}"'
     exported = metrics.text().decode()
     assert f'fauna_auto_restore_start_timestamp_seconds{{{labels},phase="Completed"}}' in exported
     assert f"fauna_auto_restore_point_timestamp_seconds{{{labels}}}" in exported
-    assert f"_lost_entries{{{labels}}} {lost['minimumDataLoss']['entries']}.0" in exported
+    exported_s = exported.partition(f"_possible_loss_seconds{{{labels}}} ")[2].split()[0]
+    assert epoch(loss["until"]) - epoch(loss["after"]) == float(exported_s)
 
 
 def volume(env: RestoreEnvironment, member_id: int, policy: str) -> None:

@@ -74,7 +74,7 @@ def test_recovery_from_one_survivor_scales_back_to_three() -> None:
     )
 
 
-def test_minimum_data_loss_counts_entries_seen_only_on_lost_members() -> None:
+def test_recovery_reports_possible_data_loss_as_a_time_range() -> None:
     env = ready_cluster()
     operator = Operator(env)
     asyncio.run(operator.tick())
@@ -90,8 +90,9 @@ def test_minimum_data_loss_counts_entries_seen_only_on_lost_members() -> None:
 
     reported = restore_status(env, "again")
     assert "Completed" == reported["phase"]
-    assert 3 <= reported["minimumDataLoss"]["entries"] <= 4
-    assert reported["restoredIndex"] + 1 == reported["lostFromIndex"]
+    loss = reported["possibleDataLoss"]
+    assert loss["after"] < loss["until"] <= reported["completedAt"]
+    assert f"any writes between {loss['after']} and {loss['until']} are lost" in reported["message"]
 
 
 def test_recovery_fails_while_cluster_has_a_leader() -> None:

@@ -16,7 +16,6 @@ Invariant: these rules never delete a volume.
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.fencing import (
-    estimate_data_loss,
     fail_restore,
     fence,
     is_running,
@@ -44,6 +43,7 @@ from fauna_operator.model.restores import (
     RESTORING,
     SCALING_UP,
     STARTING,
+    DataLoss,
     ExternalBackup,
     RestoreRequest,
 )
@@ -197,13 +197,13 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     if job.state != "Complete":
         progress = job.progress(f"restoring the backup to {pvc.name}")
         return wait_for(view, request, progress, job.cause)
-    loss = estimate_data_loss(view, int(job.result.get("index", 0)))
+    loss = DataLoss.between(int(job.result.get("txn_ts", 0)), view.now)
     reported = report(
         view,
         request,
         message="the backup has been restored to the volume",
         **_result_fields(job),
-        minimum_data_loss=loss,
+        possible_data_loss=loss,
     )
     return Outcome((*reported.actions, _commit(view, request)))
 
@@ -225,7 +225,6 @@ def _result_fields(job: Job) -> dict[str, object]:
         "restored_index": index,
         "restored_time": iso(micros / 1e6) if micros else "",
         "state_hash": str(job.result.get("state_hash", "")),
-        "lost_from_index": index + 1 if index else 0,
     }
 
 
@@ -361,12 +360,12 @@ def _report_scale_up(
 
 
 def _loss_report(request: RestoreRequest) -> str:
-    """Return the end of the final message of a restore whose point the user did not specify."""
-    status = request.status
-    if not status.target_index:
-        return ""
-    point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
-    text = f"; restored to {point}, and any later writes are lost"
+    """Return the end of the final message: the restored point and the writes that may be lost."""
+    status, loss = request.status, request.status.possible_data_loss
+    text = f"; {loss} are lost" if loss else ""
+    if status.target_index:  # the user did not specify the point
+        point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
+        text = f"; restored to {point}{text}"
     return "; ".join((text, *status.warnings))
 
 

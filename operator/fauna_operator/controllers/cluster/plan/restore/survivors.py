@@ -14,7 +14,6 @@ from typing import assert_never
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.fencing import (
-    estimate_data_loss,
     fail_restore,
     fence,
     min_timestamp,
@@ -25,7 +24,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
 from fauna_operator.model import Action, Create, MemberResponse, Pod
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest, describe_loss
+from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
@@ -98,7 +97,7 @@ def _fence_others(view: View, request: RestoreRequest, response: MemberResponse)
 
 def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     """Record the survivor and the expected data loss in the status before stopping any member."""
-    loss = estimate_data_loss(view, response.last, except_member=response.member_id)
+    loss = DataLoss.between(response.txn_ts, view.now)
     fields = {
         "survivor": view.desired.member(response.member_id),
         "member": response.member_id,
@@ -108,23 +107,13 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
         "new_incarnation": view.identity.incarnation + 1,
         "min_timestamp_micros": min_timestamp(view),
         "restored_index": response.last,
-        "minimum_data_loss": loss,
-        "lost_from_index": response.last + 1 if _has_data_loss(loss) else 0,
+        "possible_data_loss": loss,
     }
     if request.spec.dry_run:
-        return report(
-            view, request, phase="Completed", message=_dry_run_message(view, response), **fields
-        )
+        source = f"member {response.member_id} at log index {response.last}"
+        message = f"would recover from {source}; {loss} would be lost"
+        return report(view, request, phase="Completed", message=message, **fields)
     return report(view, request, phase=FENCING, message="stopping the other members", **fields)
-
-
-def _has_data_loss(loss: DataLoss | None) -> bool:
-    return loss is not None and loss.entries > 0
-
-
-def _dry_run_message(view: View, response: MemberResponse) -> str:
-    source = f"member {response.member_id} at log index {response.last}"
-    return f"would recover from {source}; {describe_loss(response.txn_ts, view.now)}"
 
 
 def select_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:

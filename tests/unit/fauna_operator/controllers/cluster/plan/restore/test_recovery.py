@@ -239,12 +239,8 @@ def test_survivor_has_highest_last_term_and_index(
         status.old_incarnation,
         status.new_incarnation,
     )
-    last = next(a.last for a in found if a.member_id == survivor)
-    assert (30 - last, "1970-01-01T00:15:50Z") == (
-        status.minimum_data_loss.entries,
-        status.minimum_data_loss.observed_at,
-    )
-    assert last + 1 == status.lost_from_index
+    loss = status.possible_data_loss
+    assert ("1970-01-01T00:00:00Z", "1970-01-01T00:16:40Z") == (loss.after, loss.until)
     assert 5_000_000 + 110 * 1_000_000 == status.min_timestamp_micros
 
 
@@ -295,7 +291,7 @@ def test_dry_run_reports_survivor_and_data_loss_without_confirmation() -> None:
     assert [
         (
             "report back Completed: would recover from member 1 at log index 9; "
-            "any writes between the beginning and 1970-01-01T00:16:40Z would be lost"
+            "any writes between 1970-01-01T00:00:00Z and 1970-01-01T00:16:40Z would be lost"
         )
     ] == action_texts(outcome)
 
