@@ -235,11 +235,12 @@ def gap_error_after(listing: ArchiveListing, covered_to: int) -> TargetUnreachab
             " later entries cannot be restored from this backup",
         )
     later = [segment.first for segment in listing.segments if segment.first > covered_to + 1]
+    later = later or [gap.last + 1 for gap in listing.gaps if gap.last > covered_to]
     if not later:
         return None
     if any(gap.first <= covered_to + 1 <= gap.last for gap in listing.gaps):
         cause = "a recorded gap"
-    elif min(later) == listing.segments[0].first:
+    elif listing.segments and min(later) == listing.segments[0].first:
         cause = "the archive starts later"
     else:
         cause = "segments were removed"

@@ -163,10 +163,11 @@ def _check_no_later_cluster(catalog: Catalog, newest: Timeline, query: RestoreQu
     if query.cluster_id or query.backup_id:
         return
     known = {each.folder for each in catalog.timelines if each.first_backup_us}
-    unread = (each for each in catalog.unusable if each.has_unread_manifest)
-    unknown = {
-        each.folder for each in unread if each.claimed_cluster in ("", newest.cluster)
-    } - known
+    names = {(each.folder, each.cluster) for each in catalog.timelines}
+    names |= {(each.folder, each.claimed_cluster) for each in catalog.unusable}
+    # Parts or an archive prove that a cluster existed, even if all its manifests were deleted.
+    unknown = {folder for folder, _ in names} - known
+    unknown -= {folder for folder, name in names if name not in ("", newest.cluster)}
     for folder in sorted(unknown):
         last_ts = max((t.last_ts for t in catalog.timelines if t.folder == folder), default=0)
         if not 0 < last_ts < newest.last_ts:

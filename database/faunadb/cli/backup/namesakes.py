@@ -37,9 +37,9 @@ def find_namesakes(objects: ObjectStore, name: str) -> Catalog:
         )
     timelines = tuple(each for each in catalog.timelines if each.cluster == name)
     folders = {each.folder for each in timelines}
-    return Catalog(
-        timelines, tuple(each for each in catalog.unusable if each.folder in folders), ()
-    )
+    # Parts without a manifest do not stop a new cluster, but they may be a newer namesake's.
+    unusable = (u for u in catalog.unusable if u.folder in folders or u.folder not in known)
+    return Catalog(timelines, tuple(unusable), ())
 
 
 def describe_namesakes(namesakes: Catalog) -> str:

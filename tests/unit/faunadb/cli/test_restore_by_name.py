@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner, Result
 
+from faunadb.backup.archive_format import Range, gap_key
 from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
 from faunadb.cli.backup.run import _check_archive
 from faunadb.cli.main import commands
@@ -172,13 +173,34 @@ def test_failure_at_a_segment_names_a_time_that_can_be_restored(
     assert minute(3) == result(restore(tmp_path, f"--target-time={last_good}"))["txn_ts"]
 
 
-@pytest.mark.parametrize("how", ["flipped", "truncated"])
-def test_consent_does_not_select_an_older_cluster(
-    tmp_path: Path, orders: History, how: str
+def test_latest_needs_consent_after_a_recorded_gap_at_the_end(
+    tmp_path: Path, orders: History
 ) -> None:
-    History(orders.objects, cluster_id="0a" * 16).write(30).backup("only", 31)
+    folder, gap = orders.write(4).archive(5, 5).rpartition("/")[0], Range(6, 9)
+    orders.objects.put(gap_key(folder, gap), b"{}")
+
+    refused = restore(tmp_path, "--dry-run")
+
+    assert 64 == refused.exit_code
+    assert "entries 6 to 9 are missing in the archive (a recorded gap)" in refused.output
+    assert minute(4) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
+
+
+@pytest.mark.parametrize("remains", ["part", "segment", "part and segment"])
+@pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
+def test_consent_does_not_select_an_older_cluster(
+    tmp_path: Path, orders: History, how: str, remains: str
+) -> None:
+    newer = History(orders.objects, cluster_id="0a" * 16).write(30)
+    part = newer.backup("only", 31)
+    if "segment" in remains:
+        newer.archive(1, 2)
+    if "part" not in remains:
+        orders.objects.delete(part)
     damage(orders, f"{'0a' * 16}/only/manifest.json", how)
 
+    found = run(tmp_path, "find-cluster", "shop/orders", "--watch=0", "--for-restore")
+    assert '"restorable"' not in found.stdout
     assert 64 == restore(tmp_path, "--dry-run", "--allow-data-loss").exit_code
     by_id = result(restore(tmp_path, "--dry-run", f"--from-cluster-id={CLUSTER_ID}"))
     assert minute(3) == by_id["txn_ts"]
