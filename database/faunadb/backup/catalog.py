@@ -58,10 +58,7 @@ _BACKUP_OBJECT = re.compile(r"(?:(.+)/)?([0-9a-f]{32})/([^/]+)/([^/]+)")
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """A usable backup and its window. Times are microseconds since the Unix epoch.
-
-    The window is empty (`from_us > to_us`) if an earlier timeline covers all its times.
-    """
+    """A usable backup and its window. Times are microseconds since the Unix epoch."""
 
     manifest: Manifest
     from_us: int
@@ -102,7 +99,7 @@ class Timeline(msgspec.Struct, frozen=True):
         for first, last in sorted((each.from_us, each.to_us) for each in self.backups):
             if merged and first <= merged[-1][1]:
                 merged[-1] = merged[-1][0], max(last, merged[-1][1])
-            elif first <= last:
+            else:
                 merged.append((first, last))
         return merged
 
@@ -367,12 +364,20 @@ def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
     covered_us: dict[tuple[str, str], int] = {}
     for each in timelines:
         after_us = covered_us.get((each.cluster, each.folder), -1)
-        backups = tuple(
-            msgspec.structs.replace(backup, from_us=max(backup.from_us, after_us + 1))
-            for backup in each.backups
-        )
-        covered_us[each.cluster, each.folder] = max(after_us, each.last_ts, each.read_point_us)
+        backups = tuple(_starting_after(backup, after_us) for backup in each.backups)
+        ends = after_us, each.last_ts, each.read_point_us, *(b.to_us for b in backups)
+        covered_us[each.cluster, each.folder] = max(ends)
         yield msgspec.structs.replace(each, backups=backups)
+
+
+def _starting_after(backup: Backup, covered_us: int) -> Backup:
+    """Move a window behind the times up to `covered_us`, which belong to earlier timelines."""
+    if backup.from_us > covered_us:
+        return backup
+    # The backup's last transaction is inherited. The earlier timeline may have lasted longer than
+    # the store shows, so only the backup itself proves that this one had begun.
+    from_us = max(covered_us + 1, backup.created_us)
+    return msgspec.structs.replace(backup, from_us=from_us, to_us=max(from_us, backup.to_us))
 
 
 def began_us(timeline: Timeline) -> int:

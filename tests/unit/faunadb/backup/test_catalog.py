@@ -154,7 +154,7 @@ def test_time_selects_the_timeline_that_was_current(
     assert ("b4", 5) == restore(objects, 5.5)
     assert ("base", 2) == restore(objects, 10.5)
     assert ("base", 11) == restore(objects, 11.5)
-    assert [(minute(6) + 1 if is_open else minute(10), minute(12))] == windows(objects)[1]
+    assert [(minute(10), minute(12))] == windows(objects)[1]
 
 
 @pytest.mark.usefixtures("orders")
