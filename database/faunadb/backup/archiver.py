@@ -79,6 +79,7 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
     read_point_ts: int = 0  # the last read point that this process recorded in the incarnation
     commit: int = 0
     lag_s: float = 0.0
+    is_catching_up: bool = False  # entries from before the start may be older than `lag_s`
     gaps: list[Gap] = msgspec.field(default_factory=list)
     problem: str = ""
     failures: int = 0  # failed polls since the process started
@@ -125,9 +126,12 @@ class Lag:
     def __init__(self, now_s: float) -> None:
         self._last_contact_s = now_s
         self._waiting: deque[tuple[float, int]] = deque()
+        self.first_commit: int | None = None  # the age of the entries up to it is unknown
 
     def record_commit(self, commit: int, now_s: float) -> None:
         self._last_contact_s = now_s
+        if self.first_commit is None:
+            self.first_commit = commit
         if len(self._waiting) < PENDING_MAX and (
             not self._waiting or commit > self._waiting[-1][1]
         ):
@@ -178,6 +182,8 @@ class Archiver:
     def status(self) -> ArchiveStatus:
         """Return the current progress and lag."""
         self._status.lag_s = round(self._lag.seconds(self._complete_index, time.monotonic()), 1)
+        first = self._lag.first_commit
+        self._status.is_catching_up = first is None or self._complete_index < first
         return self._status
 
     @property

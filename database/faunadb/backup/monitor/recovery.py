@@ -67,11 +67,14 @@ def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:
         *earlier, (first_us, last_us) = recovery.windows
         windows = (*earlier, (first_us, max(last_us, status.archived_ts, status.read_point_ts)))
         recovery = replace(recovery, windows=windows)
-    if status.lag_s <= READY_LAG_S:
-        return recovery
-    cause = status.problem or "check the archiver's log"
-    message = f"the archive is more than {READY_LAG_S:g} s behind: {cause}"
-    return replace(recovery, reason="ArchiveLagging", message=message)
+    if status.lag_s > READY_LAG_S:
+        cause = status.problem or "check the archiver's log"
+        message = f"the archive is more than {READY_LAG_S:g} s behind: {cause}"
+        return replace(recovery, reason="ArchiveLagging", message=message)
+    if status.is_catching_up:
+        message = f"the archiver has not caught up since it started: {status.problem}"
+        return replace(recovery, reason="NotChecked", message=message.removesuffix(": "))
+    return recovery
 
 
 def _without_backup(catalog: Catalog, incarnation: int) -> tuple[Reason, str]:
