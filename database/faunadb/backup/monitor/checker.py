@@ -125,11 +125,11 @@ class StoreChecker:
             decode_segment(segment, self._objects.get(segment.key, SEGMENT_BYTES_MAX))
         except ObjectMissing:
             return False  # retention deleted it after the listing
-        except Refused:
-            self._refused.add(segment.key)
-            return True
         except Corrupt as error:
-            record_damage(self._objects, segment.key, error.detail)
+            if isinstance(error, Refused) and error.reason != "not_authentic":
+                self._refused.add(segment.key)
+            else:
+                record_damage(self._objects, segment.key, error.detail)
             return True
         self._refused.discard(segment.key)
         return False

@@ -112,3 +112,20 @@ def test_without_archiving_a_damaged_newest_backup_is_reported(tmp_path: Path, n
         assert ("BackupDamaged", True) == (archive.check().reason, archive.check().needs_backup)
     archive.history.backup("b3", 6)
     assert "" == archive.check().reason
+
+
+def test_segment_that_fails_authentication_is_recorded_for_restores(tmp_path: Path) -> None:
+    (tmp_path / "current").write_text("11" * 32)
+    archive = Archive(tmp_path / "store", tmp_path)
+    path = tmp_path / "store" / archive.keys["middle"]
+    path.write_bytes(path.read_bytes()[:-1])
+    found = archive.check()
+
+    assert "ArchiveDamaged" == found.reason
+    assert [*found.windows] == read_catalog(archive.objects).timelines[0].windows()
+
+
+def test_archiver_is_not_current_until_it_has_caught_up(tmp_path: Path) -> None:
+    archive = Archive(tmp_path)
+    archive.status.is_catching_up = True
+    assert ("NotChecked", False) == (archive.check().reason, archive.check().needs_backup)
