@@ -95,12 +95,31 @@ class Observation(msgspec.Struct, frozen=True):
             return Recovery(message="the archiver has not checked the store recently; see its log")
         if report.incarnation < self.source.incarnation and not found.reason:
             return Recovery(message="the archiver has not reached the restored cluster yet")
+        if not found.reason and (lost := self._lost_backup(found)):
+            why = f"FaunaBackup {lost.name} is damaged or missing in the object store"
+            found = msgspec.structs.replace(
+                found, reason="BackupDamaged", message=why, needs_backup=True
+            )
         for backup in self.backups if found.needs_backup else ():
             is_usable = backup.record.phase == COMPLETED and self.is_in_store(backup)
             if is_usable and epoch(backup.record.completed_at) > checked:
                 why = f"the store has not been checked since FaunaBackup {backup.name} completed"
                 return Recovery(message=why)
         return found
+
+    def _lost_backup(self, found: Recovery) -> Backup | None:
+        """Return a backup that is newer than all that the check has found, without archiving.
+
+        The archiver cannot report a backup whose manifest has been deleted.
+        """
+        for backup in () if self.archive_enabled else self.backups:
+            record = backup.record
+            is_stored = self.is_in_store(backup) and backup.deleted is None
+            if record.phase == COMPLETED and record.snapshot_time and is_stored:
+                was_listed = epoch(record.completed_at) + 1 <= found.checked_us / 1e6
+                if was_listed and epoch(record.snapshot_time) > found.windows[-1][1] / 1e6:
+                    return backup
+        return None
 
 
 def listed_windows(recovery: Recovery) -> tuple[tuple[int, int], ...]:

@@ -277,3 +277,15 @@ def test_only_base_backups_that_nothing_needs_are_deleted() -> None:
     cluster.recovery = {"reason": "", "windows": windows((-9000, -8000), (-100, 0))}
     cluster.reconcile()
     assert kept == named(cluster, "FaunaBackup")
+
+
+def test_older_backup_does_not_stand_in_for_a_lost_newest_one() -> None:
+    cluster = ArchivedCluster()
+    add_backup(cluster, "older", -3600)
+    add_backup(cluster, "newest", -60)
+    cluster.recovery = {"reason": "", "windows": windows((-3600, -3600))}
+
+    cluster.reconcile()
+
+    assert "BackupDamaged" == cluster.condition("Recoverable")["reason"]
+    assert "FaunaBackup newest" in cluster.condition("Recoverable")["message"]
