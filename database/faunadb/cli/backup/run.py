@@ -57,7 +57,12 @@ from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, 
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
-from faunadb.cli.backup.verify_archive import check_recent, find_damage, verify_archive
+from faunadb.cli.backup.verify_archive import (
+    check_recent,
+    find_damage,
+    record_damaged_part,
+    verify_archive,
+)
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -188,7 +193,12 @@ def run_verify(options: dict[str, Any]) -> None:
     def work(context: BackupContext) -> dict[str, Any]:
         manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
-        verify_backup(manifest, mode, options["scratch_dir"], context)
+        try:
+            verify_backup(manifest, mode, options["scratch_dir"], context)
+        except Corrupt:
+            if options["restore"]:
+                record_damaged_part(context.objects, manifest)
+            raise
         if not options["restore"] or options["skip_archive"]:
             return backup_result(manifest, mode)
         found = verify_archive(context, manifest, options["scratch_dir"])
@@ -329,6 +339,7 @@ def _read_back(
     except Refused:
         raise
     except Corrupt as damage:
+        record_damaged_part(objects, found)
         return damage
     return found
 

@@ -9,6 +9,7 @@ Note: entries after the newest backup are replayed, but there is no hash to comp
 
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -113,6 +114,17 @@ def find_damage(
         else:
             return ""
     return why
+
+
+def record_damaged_part(objects: ObjectStore, manifest: Manifest) -> None:
+    """Record the part that made a read of a backup fail, if the store can be written."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    with suppress(OSError, Refused):
+        for part in manifest.parts:
+            key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
+            if why := find_damage(objects, key, STORED_BYTES_MAX, check):
+                record_damage(objects, key, why)
+                return  # one record makes the backup unusable
 
 
 class _Verification:
