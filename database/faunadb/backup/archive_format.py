@@ -32,7 +32,9 @@ from faunadb.raft.records import decode_records, encode_records
 
 SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus one entry
 READ_POINT = "read-point.json"
+GAPS_MAX = 100  # gaps whose preceding read point is kept
 TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
+TimeUs = Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)]
 _LEVEL = 3
 _SKIPPABLE_FRAME = 0x184D2A50
 _FOLDER = re.compile(r"([0-9]{10})-([0-9a-f]{32})")
@@ -87,12 +89,22 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
     """
 
     index: int = 0
-    ts: Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)] = 0
+    ts: TimeUs = 0
     cluster: str = ""  # as `Manifest.cluster`
+    before_gaps: tuple[tuple[int, TimeUs], ...] = ()  # the last `index` and `ts` before each gap
 
     def complete_until(self, last_index: int) -> int:
         """Return a time up to which the entries through `last_index` hold every write, or 0."""
-        return self.ts if last_index >= self.index else 0
+        points = (*self.before_gaps, (self.index, self.ts))
+        return max((ts for index, ts in points if index <= last_index), default=0)
+
+    def followed_by(self, later: "ReadPointRecord", skipped_index: int) -> "ReadPointRecord":
+        """Return the record that replaces this one. `skipped_index` is the end of the last gap.
+
+        A backup before a gap cannot reach `later`, so its window still depends on this point.
+        """
+        kept = ((self.index, self.ts),) if self.ts and self.index < skipped_index else ()
+        return msgspec.structs.replace(later, before_gaps=(*self.before_gaps, *kept)[-GAPS_MAX:])
 
 
 class ArchiveListing(NamedTuple):

@@ -56,6 +56,7 @@ from faunadb.backup.log_source import (
 )
 from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.object_store import ObjectStore, StoreFailed
+from faunadb.backup.replay import stored_read_point
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import Payload, RaiseCeiling, decode_payload, transactions_in
 from faunadb.node.admin.models import ReadPointReport
@@ -170,6 +171,8 @@ class Archiver:
         self._oldest_s = 0.0
         self._has_only_ceilings = False  # whether there are `_entries`, and none holds data
         self._point: ReadPointReport | None = None  # obtained but not yet recorded
+        self._recorded_point = ReadPointRecord()
+        self._skipped_index = 0  # the last entry that is missing in the archive
         self._point_due_s = 0.0
         self._point_problem = ""
         self._has_listed = False
@@ -250,10 +253,12 @@ class Archiver:
         """Record the last read point once the archive has reached it, and request the next."""
         if self._point is not None and self._point.index <= self._complete_index:
             record = ReadPointRecord(self._status.archived_index, self._point.ts, self._cluster)
+            record = self._recorded_point.followed_by(record, self._skipped_index)
             self._point = None
             key = f"{self._folder}/{READ_POINT}"
             await asyncio.to_thread(self._objects.put, key, msgspec.json.encode(record))
             self._status.read_point_ts, self._point_problem = record.ts, ""
+            self._recorded_point = record
         leaders = [each for each in members if each.is_leader]
         if self._point is None and leaders and time.monotonic() >= self._point_due_s:
             self._point_due_s = time.monotonic() + self._limits.read_point_s
@@ -320,7 +325,7 @@ class Archiver:
                 self._folder, gap, "every member had compacted these entries"
             )
             self._status.gaps.append(record)
-        self._status.archived_index = gap.last
+        self._status.archived_index = self._skipped_index = gap.last
 
     # ------------------------------------------------------------ writing
 
@@ -397,6 +402,9 @@ class Archiver:
             why = "no segment was found when the archive started"
             gaps.append(await self._record_gap(folder, hole, why))
         last_ts = await asyncio.to_thread(self._last_archived_ts, found)
+        self._recorded_point = await asyncio.to_thread(stored_read_point, self._objects, folder)
+        before_first = found.segments[0].first - 1 if found.segments else 0
+        self._skipped_index = max([before_first, *(each.last for each in gaps)])
         self._incarnation = incarnation
         self._status.incarnation, self._status.incarnation_salt = incarnation
         self._status.archived_index, self._status.archived_ts = found.last, last_ts
