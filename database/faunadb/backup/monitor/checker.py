@@ -36,6 +36,7 @@ class StoreChecker:
         self._objects, self._status, self.archives = objects, status, archives
         self._recovery = Recovery()
         self._checked_stretch: object = None
+        self._checked_point_ts = 0  # the archiver's read point at the last complete check
         self._read_sizes: dict[str, int] = {}  # by segment key, least recently read first
         self._refused: set[str] = set()  # segments that the configured keys cannot read
         self._created_us: dict[str, int] = {}  # of the backups in the last check, by ID
@@ -47,6 +48,8 @@ class StoreChecker:
             return self._recovery
         if _stretch(status) != self._checked_stretch:
             return replace(self._recovery, reason="NotChecked", message=Recovery().message)
+        if status.read_point_ts == self._checked_point_ts:  # the check shows if it is still stored
+            status = replace(status, read_point_ts=0)
         return with_progress(self._recovery, status)
 
     async def run(self) -> None:
@@ -69,6 +72,7 @@ class StoreChecker:
         stretch = _stretch(status)
         try:
             self._recovery = await asyncio.to_thread(self._assess, status)
+            self._checked_point_ts = status.read_point_ts
         except StoreFailed as error:
             self._recovery = replace(
                 self._recovery, reason="StoreUnavailable", message=str(error), needs_backup=False
