@@ -1,8 +1,12 @@
-"""Mutations of the encryption and authentication of backups in `faunadb/backup`."""
+"""Mutations of the authentication of backups and of the recoverable times in `faunadb/backup`."""
 
 from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/cli/test_encrypted_backups.py"
+PROPERTY = (
+    "tests/unit/faunadb/backup/test_recoverability_property.py"
+    "::test_what_the_status_lists_can_be_restored"
+)
 
 MUTATIONS = (
     Mutation(
@@ -25,5 +29,34 @@ MUTATIONS = (
         old="    if sha256 and (",
         new="    if False and (",
         test=f"{TESTS}::test_manifest_digest_refuses_a_replaced_backup",
+    ),
+    Mutation(
+        name="status: restarted archiver counts as current before it has caught up",
+        file="backup/monitor/recovery.py",
+        old="    if status.is_catching_up:\n",
+        new="    if False:\n",
+        test="tests/unit/faunadb/backup/test_checker.py"
+        "::test_archiver_is_not_current_until_it_has_caught_up",
+    ),
+    Mutation(
+        name="status: read point before a gap is overwritten",
+        file="backup/archive_format.py",
+        old="if self.ts and self.index < skipped_index else ()",
+        new="if False else ()",
+        test=f"{PROPERTY}[20]",
+    ),
+    Mutation(
+        name="status: lagging archive counts as recoverable",
+        file="backup/monitor/recovery.py",
+        old="    if status.lag_s > READY_LAG_S:\n",
+        new="    if False:\n",
+        test=f"{PROPERTY}[37]",
+    ),
+    Mutation(
+        name="status: archiver never asks for a backup",
+        file="backup/monitor/recovery.py",
+        old="needs_backup=bool(reason)",
+        new="needs_backup=False",
+        test=f"{PROPERTY}[8]",
     ),
 )
