@@ -1,5 +1,6 @@
-"""Recovery from only a bucket: the automatic restore, the listing, and restores by cluster name."""
+"""Recovery from only a bucket: automatically, from unchanged manifests, and by cluster name."""
 
+import base64
 import json
 import re
 from datetime import datetime
@@ -8,12 +9,14 @@ from pathlib import Path
 import pytest
 
 from devcluster import deploy
+from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_client import fql
-from support.e2e.backups import BUCKET, BackupEnv, backup_store, storage_spec
+from fauna_operator.model.conditions import find_condition
+from support.e2e.backups import BUCKET, SECRET, BackupEnv, backup_store, storage_spec
 from support.e2e.restores import TIMEOUT_S, Restores, format_target_time
 from support.e2e.sessions import connect
 from support.e2e.terminal import Terminal
@@ -24,18 +27,57 @@ PAGE = (REPOSITORY / "docs/how-to/restore.md").read_text()
 SECTION = PAGE.partition("## Restore from only a bucket")[2]
 LIST, RESTORE = (each.strip() for each in re.findall(r"```sh\n(.*?)```", SECTION, re.DOTALL)[:2])
 DOCUMENTED_STORE = "s3://backups/fauna?region=us-east-1"
+VOLUMES = "/api/v1/persistentvolumes"
+PRICES = "Product.all().order(.price).map(.price).toArray()"
+SCHEDULE = {
+    "apiVersion": "fauna.dev/v1alpha1",
+    "kind": "FaunaScheduledBackup",
+    "metadata": {"name": "yearly"},
+    "spec": {
+        "schedule": "0 3 1 1 *",
+        "immediate": True,
+        "template": {"spec": {"clusterRef": {"name": "orders"}}},
+    },
+}
 
 
-def query(database: Database, text: str) -> tuple[object, int]:
+def apply(env: BackupEnv, *files: Path) -> None:
+    env.cluster.kubectl("apply", "-n", env.namespace, *(f"--filename={file}" for file in files))
+
+
+def save(path: Path, manifest: Json) -> Path:
+    path.write_text(json.dumps(manifest))
+    return path
+
+
+def application_secret(env: BackupEnv) -> str:
+    """Wait for the FaunaDatabase of `examples/database.yaml`, and return the application's key."""
+    ready = ("--for=condition=Ready", "faunadatabase/shop", f"--timeout={TIMEOUT_S}s")
+    env.cluster.kubectl("wait", "-n", env.namespace, *ready, seconds_max=TIMEOUT_S + 10)
+    secret = env.cluster.api.get(f"/api/v1/namespaces/{env.namespace}/secrets/shop-storefront")
+    return base64.b64decode(secret["data"]["FAUNA_SECRET"]).decode()
+
+
+def await_backups(env: BackupEnv) -> Json:
+    """Wait until every FaunaBackup has completed, and return the status of the scheduled one."""
+    [scheduled] = wait_for("a run", lambda: env.scheduled("yearly") or None, seconds_max=TIMEOUT_S)
+    for backup in env.cluster.api.items(env.path("faunabackups")):
+        status = env.await_phase(backup["metadata"]["name"], "Completed", "Failed")
+        assert "Completed" == status["phase"], status
+    return env.status(scheduled["metadata"]["name"])
+
+
+def query(database: Database, secret: str, text: str) -> tuple[object, int]:
     """Return a query's result and its transaction time in microseconds since 1970."""
-    with connect(database) as client:
+    with connect(database, secret) as client:
         result = client.run(fql(text))
         return result.value, result.txn_ts
 
 
-def write_and_archive(env: BackupEnv, *numbers: int) -> list[int]:
-    """Write one document for each number, and return the transaction times once archived."""
-    times = [query(env.database, f"T.create({{n: {number}}}).n")[1] for number in numbers]
+def write_and_archive(env: BackupEnv, secret: str, *prices: int) -> list[int]:
+    """Write one document for each price, and return the transaction times once archived."""
+    writes = (f'Product.create({{name: "tea", price: {price}}}).price' for price in prices)
+    times = [query(env.database, secret, text)[1] for text in writes]
     archived = lambda: env.archive_status().get("archived_ts", 0) >= times[-1]  # noqa: E731
     wait_for("the writes to be archived", archived, seconds_max=TIMEOUT_S)
     return times
@@ -58,18 +100,32 @@ def lose_every_volume(env: BackupEnv) -> None:
     assert re.search(f"Warning +AutoRestoreFinished .*{re.escape(point)}", events)
 
 
-def delete_everything(env: BackupEnv) -> str:
-    """Delete the cluster's objects but no backup data, and return the ID of the base backup."""
-    api, delete = env.cluster.api, ("delete", "-n", env.namespace)
-    bases = api.items(f"{env.path('faunabackups')}?labelSelector=fauna.dev/component=base-backup")
-    names = [each["metadata"]["name"] for each in bases]
-    [restored] = [name for name in names if name.endswith("-2-base")]
-    backup_id: str = env.await_phase(restored, "Completed")["backupID"]
-    for name in names:
-        api.merge(env.path("faunabackups", name), {"metadata": {"finalizers": None}})
-    env.cluster.kubectl(*delete, "faunacluster,faunabackup,faunarestore", "--all")
-    env.cluster.kubectl(*delete, "pvc,configmap,secret", "-l", "fauna.dev/cluster=orders")
-    return backup_id
+def lose_namespace(env: BackupEnv) -> None:
+    """Delete the namespace with its operator and volumes. Create it again with only a Secret."""
+    cluster, namespace = env.cluster, env.namespace
+    credentials = cluster.api.get(f"/api/v1/namespaces/{namespace}/secrets/{SECRET}")
+    cluster.kubectl("delete", "namespace", namespace, seconds_max=TIMEOUT_S)
+
+    def volumes_are_gone() -> bool:
+        claims = (each["spec"].get("claimRef", {}) for each in cluster.api.items(VOLUMES))
+        return all(claim.get("namespace") != namespace for claim in claims)
+
+    wait_for("the PersistentVolumes to be deleted", volumes_are_gone, seconds_max=TIMEOUT_S)
+    cluster.make_namespace(namespace)
+    cluster.apply({**credentials, "metadata": {"name": SECRET, "namespace": namespace}})
+    deploy.install_operator(cluster, namespace, replicas=1)
+
+
+def check_listing(env: BackupEnv, terminal: Terminal, backup: Json, times: list[int]) -> None:
+    """Check that the store has `backup`, and that its latest range includes `times`."""
+    code, listing = terminal.run(LIST.replace(DOCUMENTED_STORE, env.server.url(BUCKET)))
+    assert 0 == code
+    rows, name = [line.split() for line in listing.splitlines()], f"{env.namespace}/orders"
+    assert [backup["size"]] == [row[3] for row in rows if row[:2] == [name, backup["backupID"]]]
+    [latest] = [row for row in rows if "latest" in row]
+    assert [name, "latest", f"{backup['clusterID']}/2"] == [latest[0], *latest[3:]]
+    texts = (latest[1], *map(format_target_time, times), latest[2])
+    assert sorted(map(datetime.fromisoformat, texts)) == [*map(datetime.fromisoformat, texts)]
 
 
 def test_cluster_is_recovered_from_its_bucket(
@@ -79,42 +135,55 @@ def test_cluster_is_recovered_from_its_bucket(
     with backup_store(kubernetes, namespace, tmp_path) as server:
         database = Database(kubernetes, namespace)
         env, terminal = BackupEnv(database, server), Terminal(database, tmp_path)
-        enabled = {"enabled": True}
-        backup = {"storage": storage_spec(server), "archive": enabled, "autoRestore": enabled}
-        database.create(deploy.manifest(kubernetes, replicas=1, backup=backup))
-        database.await_ready()
-        query(database, 'Collection.create({name: "T"})')
-        # The operator takes the first backup, because the archive has none to start from.
-        summary = env.await_condition("Recoverable", "Archiving")["backup"]
-        assert (
-            summary["firstRecoverableTime"]
-            in terminal.run("kubectl fauna -n shop status orders")[1]
+        enabled, storage = {"enabled": True}, {"storage": storage_spec(server)}
+        backup = {**storage, "archive": enabled, "autoRestore": enabled}
+        bootstrap = {"existingBackups": "Restore"}
+        manifest = deploy.manifest(kubernetes, replicas=1, backup=backup, bootstrap=bootstrap)
+        files = (
+            save(tmp_path / "cluster.json", manifest),
+            save(tmp_path / "schedule.json", SCHEDULE),
+            REPOSITORY / "examples/database.yaml",
         )
-        [base] = kubernetes.api.items(env.path("faunabackups"))
-        first = env.await_phase(base["metadata"]["name"], "Completed")
-        write_and_archive(env, 1)
+
+        # On the first day the store is empty, and so is the cluster.
+        apply(env, *files)
+        database.await_ready()
+        secret = application_secret(env)
+        summary = env.await_condition("Recoverable", "Archiving")["backup"]
+        output = terminal.run("kubectl fauna -n shop status orders")[1]
+        assert summary["firstRecoverableTime"] in output
+        first = await_backups(env)
+        write_and_archive(env, secret, 1)
 
         # The automatic restore is an in-place restore of the backup and the archive.
         lose_every_volume(env)
-        assert [1] == query(database, "T.all().map(.n).toArray()")[0]
-        target_ts, last_ts = write_and_archive(env, 2, 3)
+        assert [1] == query(database, secret, PRICES)[0]
+        times = write_and_archive(env, secret, 2, 3)
+        names = (
+            each["metadata"]["name"] for each in kubernetes.api.items(env.path("faunabackups"))
+        )
+        [base] = (env.await_phase(name, "Completed") for name in names if name.endswith("-2-base"))
 
-        # Only the bucket and its credentials are left.
-        base_backup_id = delete_everything(env)
+        # Only the bucket and its credentials are left. By default, a new cluster stops.
+        lose_namespace(env)
+        plain = deploy.manifest(kubernetes, replicas=1, backup=storage)
+        apply(env, save(tmp_path / "orders.json", plain))
+        check_listing(env, terminal, first, times)
+        stopped = env.await_condition("Ready", "ExistingBackups")
+        assert first["clusterID"] in find_condition(stopped, "Ready")["message"]
+        assert "" == kubernetes.kubectl("get", "pvc", "-n", namespace, "-o", "name").strip()
 
-        code, listing = terminal.run(LIST.replace(DOCUMENTED_STORE, server.url(BUCKET)))
-        rows = [line.split() for line in listing.splitlines()]
-        name, ids = f"{namespace}/orders", f"{first['clusterID']}/2"
-        assert (0, [name, first["backupID"]], first["size"]) == (code, rows[1][:2], rows[1][3])
-        [latest] = [row for row in rows if "latest" in row]
-        assert [name, "latest", ids] == [latest[0], *latest[3:]]
-        times = (latest[1], format_target_time(target_ts), format_target_time(last_ts), latest[2])
-        assert sorted(map(datetime.fromisoformat, times)) == [*map(datetime.fromisoformat, times)]
-
-        # The target time is in the incarnation that the in-place restore has just started.
-        manifest = deploy.manifest(kubernetes, replicas=1, backup={"storage": backup["storage"]})
-        (tmp_path / "orders.json").write_text(json.dumps(manifest))
+        # The files of the first day restore the latest point. Meanwhile, a second cluster is
+        # restored to a time in the incarnation that the in-place restore started.
+        apply(env, *files)
         command = RESTORE.replace("orders.yaml", f"{tmp_path}/orders.json")
-        code, output = terminal.run(f"{command} --target-time {format_target_time(target_ts)}")
-        assert (0, True) == (code, f"from backup {base_backup_id}" in output)
-        assert [1, 2] == query(database, "T.all().order(.n).map(.n).toArray()")[0]
+        command = command.replace("--to orders", "--to earlier")
+        code, output = terminal.run(f"{command} --target-time {format_target_time(times[0])}")
+        assert (0, True) == (code, f"from backup {base['backupID']}" in output)
+        assert [1, 2] == query(Database(kubernetes, namespace, "earlier"), secret, PRICES)[0]
+
+        database.await_ready()
+        assert [1, 2, 3] == query(database, application_secret(env), PRICES)[0]
+        assert first["clusterID"] == database.status()["bootstrapSource"]["clusterID"]
+        # The schedule has waited for the data.
+        assert 3 == await_backups(env)["documentCount"]
