@@ -37,7 +37,7 @@ class RestoreQuery(NamedTuple):
     target: Target = Target()
     replays: bool = True  # if False, an empty target means the backup alone
     preferred_cluster: str = ""
-    allow_data_loss: bool = False  # whether the latest point may leave out known writes
+    accept_data_loss: bool = False  # whether the latest point may leave out known writes
 
 
 class RestorePoint(NamedTuple):
@@ -190,12 +190,12 @@ def _check_consent(catalog: Catalog, newest: Timeline, backup: Backup, query: Re
         if each.folder == newest.folder and not query.backup_id
         if each.has_unread_manifest or each.last_ts > backup.last_ts
     ]
-    if causes and not query.allow_data_loss:
+    if causes and not query.accept_data_loss:
         raise TargetUnreachable(
             "data_loss",
             f"the last time that can be restored is {format_time(backup.last_ts)}, and later writes"
-            f" would be lost: {_listed(causes)}; to restore to that time, add --allow-data-loss"
-            " (on Kubernetes, acceptDataLoss or --accept-data-loss)",
+            f" would be lost: {_listed(causes)}; to restore to that time, add --accept-data-loss"
+            " (acceptDataLoss in a manifest)",
         )
 
 

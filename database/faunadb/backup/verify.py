@@ -10,8 +10,11 @@ are meaningless. `discard` therefore deletes the manifest first.
 """
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
 
+from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import (
     MANIFEST,
     MANIFEST_BYTES_MAX,
@@ -21,7 +24,7 @@ from faunadb.backup.manifest import (
     backup_folder,
     decode_manifest,
 )
-from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed
+from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
 from faunadb.backup.parts import Pair, check_part, read_part
 from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt
@@ -130,3 +133,33 @@ def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
             f"{folder}/{part.name} is missing: expected {part.stored_bytes} bytes"
             f" with SHA-256 {part.sha256}",
         ) from None
+
+
+def find_damage(
+    objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], object]
+) -> str:
+    """Return why an object is damaged, or "". Two reads must fail, since one may be cut short.
+
+    Raises `StoreFailed`, or `Refused` if the object may only need another key.
+    """
+    for _ in range(2):
+        try:
+            check(objects.get(key, bytes_max))
+        except Corrupt as error:
+            if isinstance(error, Refused) and error.reason != "not_authentic":
+                raise
+            why = error.detail
+        else:
+            return ""
+    return why
+
+
+def record_damaged_part(objects: ObjectStore, manifest: Manifest) -> None:
+    """Record the part that made a read of a backup fail, if the store can be written."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    with suppress(OSError, Refused):
+        for part in manifest.parts:
+            key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
+            if why := find_damage(objects, key, STORED_BYTES_MAX, check):
+                record_damage(objects, key, why)
+                return  # one record makes the backup unusable

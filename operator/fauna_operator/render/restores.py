@@ -37,7 +37,7 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
     min_timestamp_micros: int
     timeout: str
     owner: RestoreRequest | None  # None if the FaunaCluster owns the Job
-    allow_data_loss: bool = False  # whether "latest" may leave out writes that the store shows
+    accept_data_loss: bool = False  # whether "latest" may leave out writes that the store shows
     finished_ttl_s: int | None = None  # None keeps a finished Job
 
 
@@ -202,8 +202,8 @@ def _job(
         arguments["--target-index"] = str(job_spec.target_index)
     if job_spec.target_time:
         arguments["--target-time"] = job_spec.target_time
-    if job_spec.allow_data_loss:
-        arguments["--allow-data-loss"] = ""
+    if job_spec.accept_data_loss:
+        arguments["--accept-data-loss"] = ""
     owner = names.owner(desired, controller=True)
     if job_spec.owner is not None:
         owner = names.controller_owner("FaunaRestore", job_spec.owner.name, job_spec.owner.uid)

@@ -7,6 +7,7 @@ a restore would use. Between checks, the last window follows the segments that t
 import asyncio
 import time
 from collections.abc import Callable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -17,7 +18,7 @@ from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import DAMAGED, MIB
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
-from faunadb.errors import Corrupt
+from faunadb.backup.verify import find_damage
 
 INTERVAL_S = 30.0
 REPAIR_INTERVAL_S = 5.0  # while the promised point is not recoverable
@@ -125,18 +126,18 @@ class StoreChecker:
 
     def _is_damaged(self, segment: Segment) -> bool:
         """Read a segment. Record its damage in the store, unless another key could read it."""
+        check = partial(decode_segment, segment)
         try:
-            decode_segment(segment, self._objects.get(segment.key, SEGMENT_BYTES_MAX))
+            why = find_damage(self._objects, segment.key, SEGMENT_BYTES_MAX, check)
         except ObjectMissing:
             return False  # retention deleted it after the listing
-        except Corrupt as error:
-            if isinstance(error, Refused) and error.reason != "not_authentic":
-                self._refused.add(segment.key)
-            else:
-                record_damage(self._objects, segment.key, error.detail)
+        except Refused:
+            self._refused.add(segment.key)
             return True
         self._refused.discard(segment.key)
-        return False
+        if why:
+            record_damage(self._objects, segment.key, why)
+        return bool(why)
 
 
 def _stretch(status: ArchiveStatus) -> object:

@@ -236,7 +236,7 @@ def verify(**options: Any) -> None:
     "as possible.",
 )
 @click.option(
-    "--allow-data-loss",
+    "--accept-data-loss",
     is_flag=True,
     help="Restore the latest recoverable point even if the store shows later writes that cannot "
     "be restored. It never allows an earlier cluster or incarnation to be selected.",

@@ -57,12 +57,7 @@ from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, 
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
-from faunadb.cli.backup.verify_archive import (
-    check_recent,
-    find_damage,
-    record_damaged_part,
-    verify_archive,
-)
+from faunadb.cli.backup.verify_archive import check_recent, verify_archive
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -164,7 +159,7 @@ def run_find_cluster(options: dict[str, Any]) -> None:
         if active := find_active(keyless, namesakes, options["watch"]):
             return {"state": "archiving", "detail": f"{found}; {active.folder} is still archiving"}
         try:
-            query = RestoreQuery(options["cluster"], allow_data_loss=True)
+            query = RestoreQuery(options["cluster"], accept_data_loss=True)
             point = _select_readable(context, namesakes, query)
             return {"state": "restorable", "detail": found, "source": _as_source(context, point)}
         except (TargetUnreachable, Corrupt) as error:
@@ -197,7 +192,7 @@ def run_verify(options: dict[str, Any]) -> None:
             verify_backup(manifest, mode, options["scratch_dir"], context)
         except Corrupt:
             if options["restore"]:
-                record_damaged_part(context.objects, manifest)
+                verify.record_damaged_part(context.objects, manifest)
             raise
         if not options["restore"] or options["skip_archive"]:
             return backup_result(manifest, mode)
@@ -270,7 +265,7 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
         target=options["target"],
         replays=not options["backup_id"] or options["target_time"] == LATEST,
         preferred_cluster=options["prefer_cluster"],
-        allow_data_loss=options["allow_data_loss"],
+        accept_data_loss=options["accept_data_loss"],
     )
 
 
@@ -302,7 +297,7 @@ def _select_readable(
             point = select(catalog, query)
         except TargetUnreachable as error:
             raise Corrupt(checked.reason, f"{checked.detail}; {error.detail}") from None
-    if query.allow_data_loss and point.target != query.target and query.target.ts_us is None:
+    if query.accept_data_loss and point.target != query.target and query.target.ts_us is None:
         point = _stop_before_damage(context, point)
     context.progress.stage(
         "restore_point_selected", target=str(point.target), **_source_fields(point)
@@ -315,7 +310,7 @@ def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestoreP
     objects, index = Subfolder(context.objects, point.subfolder), point.manifest.index
     for segment in replay.make_plan(objects, point.manifest, point.target).path:
         check = partial(decode_segment, segment)
-        if why := find_damage(objects, segment.key, SEGMENT_BYTES_MAX, check):
+        if why := verify.find_damage(objects, segment.key, SEGMENT_BYTES_MAX, check):
             with suppress(OSError):  # a restore may have read-only access
                 record_damage(objects, segment.key, why)
             warnings = (*point.warnings, f"the restore stops before a damaged segment: {why}")
@@ -339,7 +334,7 @@ def _read_back(
     except Refused:
         raise
     except Corrupt as damage:
-        record_damaged_part(objects, found)
+        verify.record_damaged_part(objects, found)
         return damage
     return found
 

@@ -9,7 +9,6 @@ Note: entries after the newest backup are replayed, but there is no hash to comp
 
 import tempfile
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,12 +17,11 @@ from faunadb.backup import replay
 from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, decode_segment
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext
-from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import STORED_BYTES_MAX, Manifest, backup_folder
-from faunadb.backup.object_store import ObjectStore, record_damage
+from faunadb.backup.object_store import record_damage
 from faunadb.backup.parts import check_part
 from faunadb.backup.restore import load_backup
-from faunadb.backup.verify import base_pairs, find_manifest
+from faunadb.backup.verify import base_pairs, find_damage, find_manifest
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
@@ -98,33 +96,6 @@ def check_recent(
 def _same_timeline(catalog: Catalog, manifest: Manifest) -> tuple[Backup, ...]:
     incarnation = manifest.incarnation, manifest.incarnation_salt
     return next((each.backups for each in catalog.timelines if each.incarnation == incarnation), ())
-
-
-def find_damage(
-    objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], Any]
-) -> str:
-    """Return why an object is damaged, or "". Two reads must fail, since one may be cut short."""
-    for _ in range(2):
-        try:
-            check(objects.get(key, bytes_max))
-        except Corrupt as error:
-            if isinstance(error, Refused) and error.reason != "not_authentic":
-                raise
-            why = error.detail
-        else:
-            return ""
-    return why
-
-
-def record_damaged_part(objects: ObjectStore, manifest: Manifest) -> None:
-    """Record the part that made a read of a backup fail, if the store can be written."""
-    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
-    with suppress(OSError, Refused):
-        for part in manifest.parts:
-            key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
-            if why := find_damage(objects, key, STORED_BYTES_MAX, check):
-                record_damage(objects, key, why)
-                return  # one record makes the backup unusable
 
 
 class _Verification:

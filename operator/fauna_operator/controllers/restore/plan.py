@@ -319,7 +319,7 @@ def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
         min_timestamp_micros=0,
         timeout=request.spec.timeout,
         owner=request,
-        allow_data_loss=request.accepts_data_loss,
+        accept_data_loss=request.accepts_data_loss,
     )
     return trial_job(desired, job_spec)
 

@@ -52,7 +52,7 @@ def refusal(objects: ObjectStore, at: float | None = None, **query: Any) -> str:
 
 def warnings(objects: ObjectStore, **query: Any) -> str:
     return "; ".join(
-        select(read_catalog(objects), RestoreQuery(allow_data_loss=True, **query)).warnings
+        select(read_catalog(objects), RestoreQuery(accept_data_loss=True, **query)).warnings
     )
 
 
@@ -88,7 +88,7 @@ def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: H
     orders.write(7, 8, 9).archive(9, 10)
 
     assert refusal(objects).startswith("data_loss")
-    assert ("b4", 6) == restore(objects, allow_data_loss=True)
+    assert ("b4", 6) == restore(objects, accept_data_loss=True)
     assert "entries 8 to 8 are missing" in warnings(objects)
     assert refusal(objects, 8).startswith("not_recoverable")
     orders.backup("b9", 9.5)
@@ -101,7 +101,7 @@ def test_damaged_last_segment_ends_the_window(objects: ObjectStore, orders: Hist
     objects.put(orders.write(7).archive(8, 8), b"rotten")
 
     assert refusal(objects).startswith("data_loss")
-    assert ("b4", 6) == restore(objects, allow_data_loss=True)
+    assert ("b4", 6) == restore(objects, accept_data_loss=True)
     assert "after entry 7 is damaged" in warnings(objects)
 
 
@@ -115,7 +115,7 @@ def test_partial_and_damaged_backups_are_listed_but_never_selected(
     objects.put(f"{CLUSTER_ID}/garbled/manifest.json", b"{")
 
     assert refusal(objects).startswith("data_loss")
-    assert ("b4", 6) == restore(objects, allow_data_loss=True)
+    assert ("b4", 6) == restore(objects, accept_data_loss=True)
     assert "skipped: garbled, partial, short" in warnings(objects)
 
 

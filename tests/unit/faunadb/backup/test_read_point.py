@@ -45,7 +45,7 @@ def test_missing_end_shortens_the_window_and_needs_consent(tmp_path: Path) -> No
     assert [(minute(1), minute(2))] == catalog.timelines[0].windows()
     with pytest.raises(TargetUnreachable, match="entries 4 to 4 are missing at the end"):
         select(catalog, RestoreQuery())
-    point = select(catalog, RestoreQuery(allow_data_loss=True))
+    point = select(catalog, RestoreQuery(accept_data_loss=True))
     with pytest.raises(TargetUnreachable):
         make_plan(history.objects, point.manifest, Target(ts_us=minute(3)))
 
@@ -85,7 +85,7 @@ def test_archive_without_a_backup_has_a_name(tmp_path: Path) -> None:
 
     assert () == find_namesakes(objects, "shop/other").timelines
     with pytest.raises(TargetUnreachable, match="is the newest but has no usable backup"):
-        select(read_catalog(objects), RestoreQuery("shop/orders", allow_data_loss=True))
+        select(read_catalog(objects), RestoreQuery("shop/orders", accept_data_loss=True))
 
 
 def test_idle_cluster_counts_as_active(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

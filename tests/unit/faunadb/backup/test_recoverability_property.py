@@ -151,7 +151,7 @@ class Events:
     def restore(self) -> str:
         times = [format_time(each) for each in listed_times(self._world, self._random)]
         target = self._random.choice([*times, "latest"])
-        self._world.restore_in_place(f"--target-time={target}", "--allow-data-loss")
+        self._world.restore_in_place(f"--target-time={target}", "--accept-data-loss")
         return target
 
     def recreate(self) -> str:
@@ -228,7 +228,7 @@ def check_listed_times(world: World, random: Random) -> None:
 
 
 def check_promised_point(world: World) -> None:
-    restored = trial_restore(world, "--allow-data-loss", "--dry-run")
+    restored = trial_restore(world, "--accept-data-loss", "--dry-run")
     number = world.members.incarnation.number
     assert number == restored["from_incarnation"]
     if world.spec["backup"]["archive"]["enabled"]:

@@ -218,7 +218,7 @@ def test_forged_backup_is_never_selected(env: Env) -> None:
     History(env.plain).write(1, 2, 3, 4, 5).backup("forged", 5.5)
 
     assert 64 == env.restore().exit_code
-    restored = result(env.restore("--allow-data-loss"))
+    restored = result(env.restore("--accept-data-loss"))
 
     assert ("b2", minute(4)) == (restored["backup_id"], restored["txn_ts"])
     assert f"{CLUSTER_ID}/forged/manifest.json" in restored["warnings"][-1]

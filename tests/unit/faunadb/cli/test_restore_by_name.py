@@ -154,7 +154,7 @@ def test_latest_without_the_newest_backup_needs_consent(
 
     assert refused.exit_code in (64, 78)
     assert "can be restored is 2027-01-15T08:03:00Z" in refused.output
-    assert minute(3) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
+    assert minute(3) == result(restore(tmp_path, "--dry-run", "--accept-data-loss"))["txn_ts"]
 
 
 @pytest.mark.parametrize("how", ["flipped", "truncated", "deleted"])
@@ -169,7 +169,7 @@ def test_failure_at_a_segment_names_a_time_that_can_be_restored(
 
     assert refused.exit_code in (64, 78)
     assert last_good in refused.output
-    assert minute(3) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
+    assert minute(3) == result(restore(tmp_path, "--dry-run", "--accept-data-loss"))["txn_ts"]
     assert minute(3) == result(restore(tmp_path, f"--target-time={last_good}"))["txn_ts"]
 
 
@@ -183,7 +183,7 @@ def test_latest_needs_consent_after_a_recorded_gap_at_the_end(
 
     assert 64 == refused.exit_code
     assert "entries 6 to 9 are missing in the archive (a recorded gap)" in refused.output
-    assert minute(4) == result(restore(tmp_path, "--dry-run", "--allow-data-loss"))["txn_ts"]
+    assert minute(4) == result(restore(tmp_path, "--dry-run", "--accept-data-loss"))["txn_ts"]
 
 
 @pytest.mark.parametrize("remains", ["part", "segment", "part and segment"])
@@ -201,7 +201,7 @@ def test_consent_does_not_select_an_older_cluster(
 
     found = run(tmp_path, "find-cluster", "shop/orders", "--watch=0", "--for-restore")
     assert '"restorable"' not in found.stdout
-    assert 64 == restore(tmp_path, "--dry-run", "--allow-data-loss").exit_code
+    assert 64 == restore(tmp_path, "--dry-run", "--accept-data-loss").exit_code
     by_id = result(restore(tmp_path, "--dry-run", f"--from-cluster-id={CLUSTER_ID}"))
     assert minute(3) == by_id["txn_ts"]
 
@@ -222,7 +222,7 @@ def test_verification_finds_damage_and_latest_then_avoids_it(
     assert 78 == run(tmp_path, *VERIFY).exit_code
     assert 0 == run(tmp_path, *VERIFY, "--skip-archive").exit_code
 
-    latest = result(restore(tmp_path, "--dry-run", "--allow-data-loss"))
+    latest = result(restore(tmp_path, "--dry-run", "--accept-data-loss"))
     assert minute(5 if kind == "part" else 3) == latest["txn_ts"]
 
 

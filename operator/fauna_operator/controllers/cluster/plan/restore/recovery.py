@@ -422,7 +422,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         min_timestamp_micros=0,
         timeout=restore.timeout,
         owner=None,
-        allow_data_loss=restore.accept_data_loss,
+        accept_data_loss=restore.accept_data_loss,
         finished_ttl_s=BOOTSTRAP_RETRY_S if identity.bootstrap_source else None,
     )
     job, action = _ensure_job(view, job_spec)
