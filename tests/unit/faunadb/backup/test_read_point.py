@@ -59,13 +59,13 @@ def test_record_that_is_newer_than_the_listing_is_no_gap(tmp_path: Path) -> None
     assert [(minute(1), minute(11))] == catalog_of(history.objects, listed).timelines[0].windows()
 
 
-def test_next_incarnation_begins_after_the_read_point(tmp_path: Path) -> None:
+def test_next_incarnation_begins_with_its_backup_after_the_read_point(tmp_path: Path) -> None:
     history = idle_history(tmp_path)
     history.restored_to(2).backup("b2", 10)
     history.restored_to(2).read_point(2, 12)
     windows = [each.windows() for each in read_catalog(history.objects).timelines]
 
-    assert [[(minute(1), minute(9))], [(minute(9) + 1, minute(12))]] == windows
+    assert [[(minute(1), minute(9))], [(minute(10), minute(12))]] == windows
 
 
 def test_record_is_authenticated_with_keys_and_listed_without(tmp_path: Path) -> None:
