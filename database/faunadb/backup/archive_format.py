@@ -92,6 +92,7 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
     ts: TimeUs = 0
     cluster: str = ""  # as `Manifest.cluster`
     before_gaps: tuple[tuple[int, TimeUs], ...] = ()  # the last `index` and `ts` before each gap
+    sha256: str = ""  # of the record with this field empty; set only in the stored object
 
     def complete_until(self, last_index: int) -> int:
         """Return a time up to which the entries through `last_index` hold every write, or 0."""
@@ -208,6 +209,22 @@ def _decompress(block: bytes | memoryview) -> bytes:
     if not 0 < size <= SEGMENT_BYTES_MAX:
         raise Malformed(f"invalid uncompressed size of {size} bytes")
     return zstandard.ZstdDecompressor().decompress(block)
+
+
+def encode_read_point(record: ReadPointRecord) -> bytes:
+    """Encode a read point as JSON, with its checksum."""
+    digest = hashlib.sha256(msgspec.json.encode(record)).hexdigest()
+    return msgspec.json.encode(msgspec.structs.replace(record, sha256=digest))
+
+
+def decode_read_point(data: bytes) -> ReadPointRecord:
+    """Decode a read point. A damaged one gives the default record, which claims nothing."""
+    try:
+        stored = msgspec.json.decode(data, type=ReadPointRecord)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        return ReadPointRecord()
+    record = msgspec.structs.replace(stored, sha256="")
+    return record if encode_read_point(record) == data else ReadPointRecord()
 
 
 def encode_gap(gap: Gap) -> bytes:

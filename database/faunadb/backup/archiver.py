@@ -41,6 +41,7 @@ from faunadb.backup.archive_format import (
     archive_folder,
     decode_segment,
     encode_gap,
+    encode_read_point,
     encode_segment,
     gap_key,
     parse_incarnation,
@@ -256,7 +257,7 @@ class Archiver:
             record = self._recorded_point.followed_by(record, self._skipped_index)
             self._point = None
             key = f"{self._folder}/{READ_POINT}"
-            await asyncio.to_thread(self._objects.put, key, msgspec.json.encode(record))
+            await asyncio.to_thread(self._objects.put, key, encode_read_point(record))
             self._status.read_point_ts, self._point_problem = record.ts, ""
             self._recorded_point = record
         leaders = [each for each in members if each.is_leader]

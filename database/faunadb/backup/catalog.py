@@ -338,9 +338,9 @@ def _with_window(
     else:
         limit = ""
     from_us = manifest.last_ts
-    if not manifest.open_for_clients:
-        # The backup was taken just after a restore. Its last transaction is the restore point,
-        # which belongs to an earlier timeline.
+    if not manifest.open_for_clients or not manifest.last_ts:
+        # The timeline has no transaction of its own yet. After a restore, the last one is the
+        # restore point, which belongs to an earlier timeline.
         from_us = max(from_us, parse_time(manifest.created))
     refusal = next((reader.refusals[each] for each in path if each in reader.refusals), "")
     is_cut = len(path) < len(covering) or listing.damaged_at(last_index + 1) is not None

@@ -32,6 +32,7 @@ from faunadb.backup.archive_format import (
     Segment,
     TargetUnreachable,
     archive_folder,
+    decode_read_point,
     decode_segment,
     gap_error_after,
     parse_incarnation,
@@ -178,10 +179,7 @@ def stored_read_point(objects: ObjectStore, folder: str) -> ReadPointRecord:
         data = refused.summary if refused.reason == KEY_REQUIRED else b""
     except ObjectMissing:
         data = b""
-    try:
-        return msgspec.json.decode(data, type=ReadPointRecord)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return ReadPointRecord()
+    return decode_read_point(data)
 
 
 def summarize_entries(entries: Sequence[Entry]) -> SegmentSummary:

@@ -10,6 +10,7 @@ from faunadb.backup.archive_format import (
     Incarnation,
     ReadPointRecord,
     archive_folder,
+    encode_read_point,
     encode_segment,
 )
 from faunadb.backup.manifest import MANIFEST, backup_folder, encode_manifest
@@ -71,7 +72,7 @@ class History:
         pairs = state_pairs(state)
         part, block = make_part(pairs)
         manifest = msgspec.structs.replace(
-            make_manifest(record, (part,), len(pairs)),
+            make_manifest(record, (part,) if pairs else (), len(pairs)),
             cluster=self.cluster,
             cluster_id=self.cluster_id,
             incarnation=self.incarnation,
@@ -101,7 +102,7 @@ class History:
         """Record a read point at minute `at` after the entry `index`, and return its key."""
         folder = archive_folder(self.cluster_id, Incarnation(self.incarnation, self.salt))
         record = ReadPointRecord(index, minute(at), self.cluster)
-        self.objects.put(f"{folder}/{READ_POINT}", msgspec.json.encode(record))
+        self.objects.put(f"{folder}/{READ_POINT}", encode_read_point(record))
         return f"{folder}/{READ_POINT}"
 
     def restored_to(self, index: int) -> "History":

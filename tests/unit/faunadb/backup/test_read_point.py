@@ -5,7 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.archive_format import (
+    ReadPointRecord,
+    TargetUnreachable,
+    decode_read_point,
+    encode_read_point,
+)
 from faunadb.backup.catalog import catalog_of, read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
 from faunadb.backup.object_store import FolderObjectStore
@@ -97,3 +102,22 @@ def test_idle_cluster_counts_as_active(tmp_path: Path, monkeypatch: pytest.Monke
     assert find_active(history.objects, namesakes, 0) is not None
     with pytest.raises(PruneRefused):
         prune(history.objects, CLUSTER_ID, active_after_us=minute(9), dry_run=True)
+
+
+def test_no_flipped_bit_changes_what_a_read_point_claims() -> None:
+    record = ReadPointRecord(7, minute(9), "shop/orders", ((3, minute(2)),))
+    data = encode_read_point(record)
+
+    assert record == decode_read_point(data)
+    for bit in range(8 * len(data)):
+        damaged = bytearray(data)
+        damaged[bit // 8] ^= 1 << bit % 8
+        assert ReadPointRecord() == decode_read_point(bytes(damaged))
+
+
+def test_window_of_an_empty_database_begins_with_its_backup(tmp_path: Path) -> None:
+    history = History(FolderObjectStore(tmp_path))
+    history.backup("b1", 1)
+    history.write(2).archive(1, 2)
+
+    assert [(minute(1), minute(2))] == read_catalog(history.objects).timelines[0].windows()
