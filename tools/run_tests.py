@@ -82,7 +82,8 @@ SELECTIONS = {
         "volumes",
     ),
     "extended-e2e-data": _extended_e2e(
-        "backup", "backup_encryption", "recovery", "restore", "status", "examples", "registry"
+        *("backup", "backup_encryption", "deletion", "recoverability", "recovery", "restore"),
+        *("status", "examples", "registry"),
     ),
     "extended-e2e-platform": _extended_e2e(
         *("autoscaling", "chart", "container", "encryption", "make_run", "platform"),
