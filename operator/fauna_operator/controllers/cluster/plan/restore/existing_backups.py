@@ -46,8 +46,9 @@ def initial_data(view: View) -> BootstrapSource | Outcome | None:
     is_exempt = bootstrap.restore.requested or bootstrap.existing_backups == "Ignore"
     if is_exempt or desired.spec.backup.storage is None:
         return None
-    if error := template_error(desired.spec, "restore"):
-        return Outcome.stop("InvalidPodTemplate", error)
+    forbidden = view.policy.restrictions.spec_error(desired.spec, bootstrapped=False)
+    if error := forbidden or template_error(desired.spec, "restore"):
+        return Outcome.stop("NotAllowed" if forbidden else "InvalidPodTemplate", error)
     if job is None:
         created = Create(backup_check_job(desired, _retry_s(view)))
         return Outcome((created,), _checking(view, name).blocked)
