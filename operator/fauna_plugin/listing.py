@@ -127,7 +127,7 @@ def prune_backups(
 
 
 def _require_unused(kubectl: Kubectl, cluster_id: str, recorded_namespace: str) -> None:
-    """Raise `Refused` if a FaunaCluster has this ID, or a FaunaRestore is reading its data."""
+    """Raise `Refused` if a FaunaCluster has this ID, or a restore is reading its data."""
     try:
         items = [e for kind in (CLUSTER, RESTORE) for e in kubectl.find(kind, everywhere=True)]
     except Refused:  # the user must be allowed to read at least the namespace that wrote the data
@@ -136,8 +136,13 @@ def _require_unused(kubectl: Kubectl, cluster_id: str, recorded_namespace: str) 
         items = [e for kind in (CLUSTER, RESTORE) for scope in scopes for e in scope.find(kind)]
     for item in items:
         status, metadata = item.get("status") or {}, item["metadata"]
-        owner = status if item["kind"] == "FaunaCluster" else status.get("source", {})
-        if owner.get("clusterID") == cluster_id and not has_ended(item):
+        uses = [status if item["kind"] == "FaunaCluster" else status.get("source", {})]
+        if not status.get("bootstrapped"):
+            uses += (
+                status.get("bootstrapSource", {}),
+                item["spec"].get("bootstrap", {}).get("restore", {}),
+            )
+        if any(each.get("clusterID") == cluster_id for each in uses) and not has_ended(item):
             raise Refused(
                 f"cluster ID {cluster_id} is in use by {item['kind']} {metadata['namespace']}/"
                 f"{metadata['name']}; only the data of a cluster that is gone can be pruned"

@@ -147,3 +147,23 @@ def test_new_cluster_does_not_inherit_service_annotations() -> None:
     spec = copied_spec({"spec": {"services": services}})
 
     assert {"client": {"type": "LoadBalancer"}} == spec["services"]
+
+
+@pytest.mark.parametrize("is_bootstrapped", [False, True])
+@pytest.mark.parametrize("is_in_spec", [False, True])
+def test_prune_refuses_the_source_of_a_cluster_that_is_being_restored(
+    monkeypatch: pytest.MonkeyPatch, is_in_spec: bool, is_bootstrapped: bool
+) -> None:
+    found = {"dry_run": True, "cluster": "shop/o", "backups": 1, "objects": 2, "stored_bytes": 3}
+    monkeypatch.setattr(listing, "_run_pod", Mock(return_value=json.dumps(found)))
+    source = {"clusterID": CLUSTER_ID}
+    spec = {"bootstrap": {"restore": source}} if is_in_spec else {}
+    status = {
+        "bootstrapped": is_bootstrapped,
+        **({} if is_in_spec else {"bootstrapSource": source}),
+    }
+    kubectl = FakeKubectl(faunaclusters=[item("FaunaCluster", "o", spec, status)])
+
+    result = CliRunner().invoke(listing.prune_backups, [CLUSTER_ID, *STORE], obj=kubectl)
+
+    assert is_bootstrapped != isinstance(result.exception, Refused)
