@@ -277,6 +277,7 @@ class Recovery(msgspec.Struct, frozen=True):
     ] = "NotChecked"
     message: str = ""
     needs_backup: bool = False  # a new backup would remove the reason
+    needs_other_keys: bool = False  # some backups are in no window only for lack of their key
 
     def __post_init__(self) -> None:
         ends = list(itertools.chain.from_iterable(self.windows))

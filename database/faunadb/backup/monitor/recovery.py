@@ -28,6 +28,7 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     reason: Reason = "NotChecked"  # "" if the promised recovery point can be restored
     message: str = "the object store has not been checked yet"
     needs_backup: bool = False  # a new backup would make the promised point recoverable
+    needs_other_keys: bool = False  # the configured encryption keys cannot read some backups
     stored_bytes: int = 0  # the size of all objects of the cluster ID
 
 
@@ -38,7 +39,8 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
     unless it was removed. Its incarnation is 0 if no member has responded yet.
     """
     # Without keys, the catalog lists encrypted backups, but a restore cannot read them.
-    for backup in [each for one in catalog.timelines for each in one.backups if each.key_id]:
+    encrypted = [each for one in catalog.timelines for each in one.backups if each.key_id]
+    for backup in encrypted:
         problem = f"encrypted with key {backup.key_id}, but no key is configured"
         catalog = catalog.without(backup.manifest, problem)
     timelines = [each for each in catalog.timelines if each.folder == status.cluster_id]
@@ -56,7 +58,13 @@ def assess(catalog: Catalog, status: ArchiveStatus, *, archives: bool) -> Recove
     else:
         reason, message = _newest_backup_fault(catalog, current[-1])
     windows = tuple(sorted(window for each in timelines for window in each.windows()))
-    return Recovery(windows=windows, reason=reason, message=message, needs_backup=bool(reason))
+    return Recovery(
+        windows=windows,
+        reason=reason,
+        message=message,
+        needs_backup=bool(reason),
+        needs_other_keys=bool(encrypted) or any(each.is_refused for each in catalog.unusable),
+    )
 
 
 def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:

@@ -88,8 +88,9 @@ def _surplus(observed: Observation, now: float) -> Iterator[Delete]:
 
     A failed backup can have left usable data, so it is treated like a completed one.
     """
-    windows = listed_windows(observed.recovery(now))
-    for phase in (COMPLETED, FAILED):
+    recovery = observed.recovery(now)
+    windows = listed_windows(recovery)
+    for phase in (FAILED,) if recovery.needs_other_keys else (COMPLETED, FAILED):
         candidates = [
             backup
             for backup in _base_backups(observed)

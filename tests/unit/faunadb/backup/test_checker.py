@@ -91,6 +91,7 @@ def test_wrong_or_missing_key_is_reported_but_not_recorded(tmp_path: Path) -> No
     archive = Archive(tmp_path / "store", tmp_path)
     key.write_text("22" * 32)
     assert "BackupDamaged" == archive.check().reason
+    assert archive.check().needs_other_keys
     key.unlink()
     assert "StoreUnavailable" == archive.check().reason
     key.write_text("11" * 32)
@@ -98,6 +99,7 @@ def test_wrong_or_missing_key_is_reported_but_not_recorded(tmp_path: Path) -> No
     keyless = EncryptedStore(FolderObjectStore(tmp_path / "store"), None)
     archive.checker = StoreChecker(keyless, lambda: archive.status, archives=False)
     assert ("BackupDamaged", ()) == (archive.check().reason, archive.check().windows)
+    assert archive.check().needs_other_keys
 
 
 @pytest.mark.parametrize("name", ["part", "manifest"])

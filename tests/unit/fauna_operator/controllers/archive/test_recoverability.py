@@ -289,3 +289,16 @@ def test_older_backup_does_not_stand_in_for_a_lost_newest_one() -> None:
 
     assert "BackupDamaged" == cluster.condition("Recoverable")["reason"]
     assert "FaunaBackup newest" in cluster.condition("Recoverable")["message"]
+
+
+def test_base_backups_are_kept_while_the_store_has_some_that_need_another_key() -> None:
+    """They are in no range, but the right key makes them usable again."""
+    cluster = ArchivedCluster(archive=ENABLED)
+    for number in range(HISTORY_MAX):
+        add_backup(cluster, f"new-{number}", -100, base=True)
+    add_backup(cluster, "old-key", -9000, base=True)
+    cluster.recovery = {"reason": "", "windows": windows((-100, 0)), "needs_other_keys": True}
+
+    cluster.reconcile()
+
+    assert "old-key" in named(cluster, "FaunaBackup")
