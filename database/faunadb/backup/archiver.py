@@ -122,7 +122,8 @@ class MemberLogs(Protocol):
 class Lag:
     """Tracks the age of the oldest commit that has not been archived.
 
-    Time without contact to any member also counts as lag, because commits may have been missed.
+    Time without contact to the leader or to all members also counts as lag, because commits may
+    have been missed.
     """
 
     def __init__(self, now_s: float) -> None:
@@ -239,7 +240,9 @@ class Archiver:
         if not members:
             raise MemberFailed(f"no reachable member is in incarnation {self._status.incarnation}")
         self._status.commit = max(self._status.commit, *(each.commit for each in members))
-        self._lag.record_commit(self._status.commit, time.monotonic())
+        # A follower that is cut off from its leader reports an old commit index.
+        if any(each.is_leader for each in members) or not survey.unreachable:
+            self._lag.record_commit(self._status.commit, time.monotonic())
         while await self._read(members, survey):
             await self._write_when_due()
         await self._write_when_due()

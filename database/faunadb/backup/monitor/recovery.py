@@ -76,7 +76,7 @@ def with_progress(recovery: Recovery, status: ArchiveStatus) -> Recovery:
         windows = (*earlier, (first_us, max(last_us, status.archived_ts, status.read_point_ts)))
         recovery = replace(recovery, windows=windows)
     if status.lag_s > READY_LAG_S:
-        cause = status.problem or "check the archiver's log"
+        cause = status.problem or "check that the archiver can reach a leader, and read its log"
         message = f"the archive is more than {READY_LAG_S:g} s behind: {cause}"
         return replace(recovery, reason="ArchiveLagging", message=message)
     if status.is_catching_up:

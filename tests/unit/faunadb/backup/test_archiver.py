@@ -1,13 +1,16 @@
 """Tests of the log archiver under member failures, store outages and incarnation changes."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
+from faunadb.backup import archiver
 from faunadb.backup.archive_format import (
     ArchiveListing,
     Incarnation,
@@ -16,7 +19,7 @@ from faunadb.backup.archive_format import (
     decode_segment,
     parse_listing,
 )
-from faunadb.backup.archiver import ArchiveLimits, Archiver, Lag
+from faunadb.backup.archiver import READY_LAG_S, ArchiveLimits, Archiver, Lag
 from faunadb.backup.log_source import (
     LogBatch,
     LogGone,
@@ -494,3 +497,23 @@ async def test_read_point_waits_for_the_writes_before_it(make_harness: MakeHarne
 
     await harness.archive.finish()
     await harness.until(lambda: harness.archive.status().read_point_ts)
+
+
+@pytest.mark.parametrize(
+    ("other", "is_current"),
+    [
+        (Member(10, is_leader=True), True),
+        (Member(10), True),  # an election
+        (Member(99, is_leader=True, reachable=False), False),
+    ],
+)
+async def test_isolated_follower_does_not_prove_that_the_archive_is_current(
+    make_harness: MakeHarness, monkeypatch: pytest.MonkeyPatch, other: Member, is_current: bool
+) -> None:
+    harness = make_harness(Member(10), other)
+    await harness.until_archived(10)
+    later_s, surveys = time.monotonic() + 2 * READY_LAG_S, harness.members.surveys
+    monkeypatch.setattr(archiver, "time", Mock(monotonic=lambda: later_s))
+    await harness.until(lambda: harness.members.surveys > surveys + 2)
+
+    assert is_current == harness.archive.is_ready
