@@ -99,8 +99,11 @@ def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]
         and query.incarnation in (0, each.incarnation.number)
         and (not query.backup_id or _candidates(each, query))
     ]
-    # A cluster whose backups are all damaged still counts, so that no namesake takes its place.
+    # A cluster whose backups are all damaged still counts, so that no namesake takes its place. So
+    # does the preferred one, if only its archive is left.
     names = sorted({_label(each) for each in found if each.first_backup_us})
+    if query.preferred_cluster and any(each.cluster == query.preferred_cluster for each in found):
+        names = [query.preferred_cluster]
     if not any(each.backups for each in found):
         raise TargetUnreachable("no_match", _nothing_found(catalog, query))
     if len(names) > 1 and query.preferred_cluster not in names:

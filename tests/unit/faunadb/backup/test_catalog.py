@@ -302,3 +302,16 @@ def test_copy_beside_a_running_original_is_never_mistaken_for_it(
     else:
         assert ("b30", 30) == restore(objects, cluster="shop/orders")
         assert ("base", 12) == restore(objects, cluster=name)
+
+
+def test_own_archive_without_a_backup_is_not_replaced_by_another_namespace(
+    objects: ObjectStore,
+) -> None:
+    History(objects, "bank/orders", OTHER_ID).write(1).backup("theirs", 2)
+    own = History(objects).write(3)
+    own.archive(1, 2)
+    own.read_point(2, 4)
+
+    found = refusal(objects, cluster="orders", preferred_cluster="shop/orders")
+
+    assert found.startswith("no_backup")
