@@ -92,12 +92,17 @@ class ReadPointRecord(msgspec.Struct, frozen=True):
     ts: TimeUs = 0
     cluster: str = ""  # as `Manifest.cluster`
     before_gaps: tuple[tuple[int, TimeUs], ...] = ()  # the last `index` and `ts` before each gap
+    idle_from: int = 0  # the entries from this one to `index` hold no transaction; 0 if unknown
     sha256: str = ""  # of the record with this field empty; set only in the stored object
 
     def complete_until(self, last_index: int) -> int:
         """Return a time up to which the entries through `last_index` hold every write, or 0."""
         points = (*self.before_gaps, (self.index, self.ts))
         return max((ts for index, ts in points if index <= last_index), default=0)
+
+    def is_idle(self, segment: Segment) -> bool:
+        """Return whether a segment is known to hold no transaction."""
+        return 0 < self.idle_from <= segment.first and segment.last <= self.index
 
     def followed_by(self, later: "ReadPointRecord", skipped_index: int) -> "ReadPointRecord":
         """Return the record that replaces this one. `skipped_index` is the end of the last gap.

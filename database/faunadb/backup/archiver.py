@@ -175,6 +175,7 @@ class Archiver:
         self._point: ReadPointReport | None = None  # obtained but not yet recorded
         self._recorded_point = ReadPointRecord()
         self._skipped_index = 0  # the last entry that is missing in the archive
+        self._idle_from = 1  # no archived entry from this one on holds a transaction
         self._point_due_s = 0.0
         self._point_problem = ""
         self._has_listed = False
@@ -256,7 +257,8 @@ class Archiver:
     async def _advance_read_point(self, members: list[MemberLogStatus]) -> None:
         """Record the last read point once the archive has reached it, and request the next."""
         if self._point is not None and self._point.index <= self._complete_index:
-            record = ReadPointRecord(self._status.archived_index, self._point.ts, self._cluster)
+            index, ts = self._status.archived_index, self._point.ts
+            record = ReadPointRecord(index, ts, self._cluster, idle_from=self._idle_from)
             record = self._recorded_point.followed_by(record, self._skipped_index)
             self._point = None
             key = f"{self._folder}/{READ_POINT}"
@@ -330,6 +332,7 @@ class Archiver:
             )
             self._status.gaps.append(record)
         self._status.archived_index = self._skipped_index = gap.last
+        self._idle_from = gap.last + 1
 
     # ------------------------------------------------------------ writing
 
@@ -351,6 +354,8 @@ class Archiver:
         self._entries, self._bytes, self._has_only_ceilings = [], 0, False
         self._status.archived_index = segment
         self._status.archived_ts = _last_ts(entries) or self._status.archived_ts
+        if not _is_idle(entries):
+            self._idle_from = segment + 1
         self._log(
             "segment_archived", first=entries[0].index, last=segment, lag_s=self.status().lag_s
         )
@@ -405,13 +410,14 @@ class Archiver:
         for hole in found.holes():
             why = "no segment was found when the archive started"
             gaps.append(await self._record_gap(folder, hole, why))
-        last_ts = await asyncio.to_thread(self._last_archived_ts, found)
-        self._recorded_point = await asyncio.to_thread(stored_read_point, self._objects, folder)
+        newest = await asyncio.to_thread(self._newest_entries, found)
+        point = await asyncio.to_thread(stored_read_point, self._objects, folder)
+        self._recorded_point, self._idle_from = point, _idle_from(point, newest, found.last)
         before_first = found.segments[0].first - 1 if found.segments else 0
         self._skipped_index = max([before_first, *(each.last for each in gaps)])
         self._incarnation = incarnation
         self._status.incarnation, self._status.incarnation_salt = incarnation
-        self._status.archived_index, self._status.archived_ts = found.last, last_ts
+        self._status.archived_index, self._status.archived_ts = found.last, _last_ts(newest)
         self._status.commit, self._status.gaps = 0, gaps
         self._status.read_point_ts, self._point = 0, None
         self._lag = Lag(time.monotonic())
@@ -419,18 +425,16 @@ class Archiver:
             "archiving_incarnation", incarnation=incarnation.number, archived_index=found.last
         )
 
-    def _last_archived_ts(self, found: ArchiveListing) -> int:
-        """Return the last transaction timestamp in the newest segment, or 0 if there is none."""
+    def _newest_entries(self, found: ArchiveListing) -> list[Entry]:
+        """Return the entries of the newest segment, or none if it is missing or unreadable."""
         if not found.segments:
-            return 0
+            return []
         newest = found.segments[-1]
         try:
-            return _last_ts(
-                decode_segment(newest, self._objects.get(newest.key, SEGMENT_BYTES_MAX))
-            )
+            return decode_segment(newest, self._objects.get(newest.key, SEGMENT_BYTES_MAX))
         except Corrupt as problem:
             self._log("segment_corrupt", level="error", error=problem.detail)
-            return 0
+            return []
 
     def _set_problem(self, problem: str) -> None:
         if problem != self._status.problem:
@@ -458,6 +462,18 @@ def _last_ts(entries: list[Entry]) -> int:
         if transactions := transactions_in(_payload(entry)):
             return transactions[-1].ts
     return 0
+
+
+def _is_idle(entries: list[Entry]) -> bool:
+    """Return whether the entries hold no transaction. An undecodable entry may hold one."""
+    payloads = (_payload(entry) for entry in entries if entry.kind is EntryKind.DATA)
+    return all(each is not None and not transactions_in(each) for each in payloads)
+
+
+def _idle_from(point: ReadPointRecord, newest: list[Entry], last_index: int) -> int:
+    """Return the start of the idle end of an archive, from its read point and newest segment."""
+    is_adjacent = newest and newest[0].index - 1 <= point.index <= newest[-1].index == last_index
+    return (point.idle_from if is_adjacent and _is_idle(newest) else 0) or last_index + 1
 
 
 def _payload(entry: Entry) -> Payload | None:

@@ -262,15 +262,15 @@ def _read_timeline(
         point = stored_read_point(objects, folder)
     if point.index > listing.last:  # the record may be newer than the listing
         listing = parse_listing({*archive, *(each.key for each in objects.list(folder))})
-    reader = _SegmentTimes(objects)
+    reader = _SegmentTimes(objects, point)
     manifests = sorted(manifests, key=lambda each: (each.manifest.index, each.manifest.created))
     backups = tuple(
         msgspec.structs.replace(_with_window(manifest, listing, point, reader), key_id=key_id)
         for manifest, key_id, damage in manifests
         if damage is None
     )
-    searched = listing.segments if backups else listing.segments[-SEARCHED_SEGMENTS_MAX:]
-    _, archived_ts = reader.end_of(list(searched))
+    searched = [each for each in listing.segments if not point.is_idle(each)]
+    _, archived_ts = reader.end_of(searched if backups else searched[-SEARCHED_SEGMENTS_MAX:])
     return Timeline(
         cluster=next(
             (each.manifest.cluster for each in manifests[::-1] if each.manifest.cluster),
@@ -289,8 +289,8 @@ def _read_timeline(
 class _SegmentTimes:
     """Finds the last transaction of a run of segments, reading each segment at most once."""
 
-    def __init__(self, objects: ObjectStore) -> None:
-        self._objects = objects
+    def __init__(self, objects: ObjectStore, point: ReadPointRecord) -> None:
+        self._objects, self._point = objects, point
         self._last_ts = cache(self._read_last_ts)
         self.refusals: dict[Segment, str] = {}
 
@@ -298,6 +298,8 @@ class _SegmentTimes:
         """Return `path` without a damaged end, and its last transaction time (0 if none)."""
         length = len(path)
         for at in reversed(range(length)):
+            if at < length - 1 and self._point.is_idle(path[at]):
+                continue  # an idle cluster adds thousands of these segments a day
             last_ts = self._last_ts(path[at])
             if last_ts is None:
                 length = at

@@ -17,9 +17,11 @@ from faunadb.backup.archive_format import (
     Range,
     archive_folder,
     decode_segment,
+    encode_segment,
     parse_listing,
 )
 from faunadb.backup.archiver import READY_LAG_S, ArchiveLimits, Archiver, Lag
+from faunadb.backup.catalog import read_catalog
 from faunadb.backup.log_source import (
     LogBatch,
     LogGone,
@@ -517,3 +519,36 @@ async def test_isolated_follower_does_not_prove_that_the_archive_is_current(
     await harness.until(lambda: harness.members.surveys > surveys + 2)
 
     assert is_current == harness.archive.is_ready
+
+
+@pytest.mark.parametrize("late_write", ["none", "before_restart", "after_restart"])
+async def test_catalog_does_not_read_every_segment_of_an_idle_cluster(
+    make_harness: MakeHarness, monkeypatch: pytest.MonkeyPatch, late_write: str
+) -> None:
+    """An idle cluster adds a segment every 30 s, and the catalog is read twice a minute."""
+    writes = {3, *{"before_restart": [21], "after_restart": [23]}.get(late_write, [])}
+
+    def idle_entry(index: int) -> Entry:
+        payload = Transaction(STARTED_US + index, 0, ()) if index in writes else HashPoint()
+        return Entry.make(Term(1), Index(index), EntryKind.DATA, encode_payload(payload))
+
+    async def read_point(_address: str) -> ReadPointReport:
+        return ReadPointReport(*FIRST, member.commit, STARTED_US + member.commit)
+
+    monkeypatch.setitem(globals(), "entry", idle_entry)
+    member, limits = Member(20, is_leader=True), FAST_LIMITS._replace(read_point_s=0.0)
+    harness = make_harness(member, limits=limits)
+    harness.members.batch_entries = 1
+    monkeypatch.setattr(harness.members, "read_point", read_point)
+    await harness.until(lambda: harness.archive.status().read_point_ts)
+    await harness.stop()
+    segment, block = encode_segment(archive_folder(CLUSTER_ID, FIRST), [idle_entry(21)])
+    harness.objects.put(segment.key, block)  # the final flush, after the last read point
+    member.commit = 40
+    await harness.restart()
+    await harness.until(lambda: harness.archive.status().read_point_ts == STARTED_US + 40)
+    await harness.stop()
+    objects = Mock(wraps=harness.objects)
+
+    assert STARTED_US + max(writes) == read_catalog(objects).timelines[0].last_ts
+    assert objects.get.call_count <= 3

@@ -7,6 +7,7 @@ import pytest
 
 from faunadb.backup.archive_format import (
     ReadPointRecord,
+    Segment,
     TargetUnreachable,
     decode_read_point,
     encode_read_point,
@@ -121,3 +122,11 @@ def test_window_of_an_empty_database_begins_with_its_backup(tmp_path: Path) -> N
     history.write(2).archive(1, 2)
 
     assert [(minute(1), minute(2))] == read_catalog(history.objects).timelines[0].windows()
+
+
+def test_only_segments_within_the_idle_entries_are_skipped() -> None:
+    record = ReadPointRecord(7, minute(9), idle_from=4)
+    ranges = (3, 4), (4, 7), (7, 8)
+
+    assert [False, True, False] == [record.is_idle(Segment(*each, "", "")) for each in ranges]
+    assert not ReadPointRecord(7, minute(9)).is_idle(Segment(4, 7, "", ""))
