@@ -23,6 +23,7 @@ from faunadb.backup.verify import find_damage
 INTERVAL_S = 30.0
 REPAIR_INTERVAL_S = 5.0  # while the promised point is not recoverable
 PAUSE_FACTOR = 10  # a pause is at least this many times as long as the last successful check
+PAUSE_S_MAX = 300.0  # the operator does not use a check that began more than 900 s ago
 POLL_S = 0.5
 # The segments and bytes that one check reads for the first time, and that it reads again.
 FIRST_READS_MAX, REPEATED_READS_MAX = (200, 64 * MIB), (16, MIB)
@@ -61,7 +62,7 @@ class StoreChecker:
             ended_s, reason = time.monotonic(), self._recovery.reason
             pause_s = REPAIR_INTERVAL_S if reason else INTERVAL_S
             if reason != "StoreUnavailable":
-                pause_s = max(pause_s, PAUSE_FACTOR * (ended_s - began_s))
+                pause_s = max(pause_s, min(PAUSE_FACTOR * (ended_s - began_s), PAUSE_S_MAX))
             while time.monotonic() < ended_s + pause_s:
                 await asyncio.sleep(POLL_S)
                 if _stretch(self._status()) != self._checked_stretch:

@@ -1,10 +1,13 @@
 """Tests that the archiver's check of its store notices damage, and its repair by a backup."""
 
 import asyncio
+import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX
 from faunadb.backup.archiver import ArchiveStatus
 from faunadb.backup.catalog import read_catalog
 from faunadb.backup.encrypted_store import EncryptedStore
@@ -13,6 +16,7 @@ from faunadb.backup.monitor.recovery import Recovery
 from faunadb.backup.object_store import FolderObjectStore, record_damage
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
+from support.recoverability.fakes import VirtualLoop
 
 
 class Archive:
@@ -131,3 +135,23 @@ def test_archiver_is_not_current_until_it_has_caught_up(tmp_path: Path) -> None:
     archive = Archive(tmp_path)
     archive.status.is_catching_up = True
     assert ("NotChecked", False) == (archive.check().reason, archive.check().needs_backup)
+
+
+def test_slow_check_is_repeated_before_the_operator_distrusts_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The listing of a large archive takes minutes."""
+    checker, loop, began_s = Archive(tmp_path).checker, VirtualLoop(), list[float]()
+    monkeypatch.setattr(time, "monotonic", loop.time)
+    check = checker.check
+
+    async def slow_check() -> None:
+        began_s.append(loop.time())
+        await asyncio.sleep(200)
+        await check()
+
+    monkeypatch.setattr(checker, "check", slow_check)
+    with closing(loop), pytest.raises(TimeoutError):
+        loop.run_until_complete(asyncio.wait_for(checker.run(), 2500))
+
+    assert began_s[1] + 200 - began_s[0] < CHECK_AGE_S_MAX
