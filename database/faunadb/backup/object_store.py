@@ -443,7 +443,8 @@ class FolderObjectStore:
     def list(self, prefix: str) -> Iterator[StoredObject]:
         """Yield the objects under `prefix`. Objects deleted concurrently may or may not appear."""
         with self._translate_errors(prefix):
-            for folder, _, names in os.walk(self._root / prefix, onerror=_raise_unless_gone):
+            for folder, below, names in os.walk(self._root / prefix, onerror=_raise_unless_gone):
+                below[:] = (each for each in below if each != "lost+found")  # only root can read it
                 for name in names:
                     path = Path(folder) / name
                     try:

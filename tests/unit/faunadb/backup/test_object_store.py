@@ -171,3 +171,13 @@ def test_interrupted_put_does_not_create_the_object(tmp_path: Path) -> None:
     assert [".x.tmp"] == [stored.key for stored in objects.list("")]
     objects.put("x", b"whole")
     assert [("x", 5)] == list(objects.list(""))
+
+
+def test_lost_and_found_of_a_volume_is_not_listed(tmp_path: Path) -> None:
+    """Only root can read that folder, so the check of a new cluster's store would always fail."""
+    objects = FolderObjectStore(tmp_path)
+    objects.put("a/b", b"1")
+    objects.put("lost+found/#12", b"1")
+    (tmp_path / "lost+found").chmod(0)
+
+    assert ["a/b"] == [each.key for each in objects.list("")]
