@@ -43,7 +43,15 @@ from faunadb.backup.archive_format import (
     segments_covering,
 )
 from faunadb.backup.encryption import KEY_REQUIRED, Refused
-from faunadb.backup.manifest import DAMAGED, LOG, MANIFEST, Manifest, backup_folder
+from faunadb.backup.manifest import (
+    DAMAGED,
+    LOG,
+    MANIFEST,
+    Manifest,
+    backup_folder,
+    name_tag,
+    name_tag_of,
+)
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, Subfolder
 from faunadb.backup.replay import claimed_summary, parse_time, stored_read_point, transaction_times
 from faunadb.backup.verify import decode_backup_manifest, find_manifest
@@ -116,6 +124,11 @@ class UnusableBackup(NamedTuple):
     is_refused: bool = False  # its manifest failed authentication
     is_incomplete: bool = False  # it has no manifest
     created_us: int = 0  # 0 if the manifest is missing or unreadable
+    tag: str = ""  # the `name_tag` of its parts; "" if unknown
+
+    def may_belong_to(self, cluster: str) -> bool:
+        """Return whether the names of its parts leave open that it is a backup of `cluster`."""
+        return not cluster or self.tag in ("", name_tag(cluster))
 
 
 class Catalog(NamedTuple):
@@ -171,7 +184,7 @@ def catalog_of(objects: ObjectStore, listed: Iterable[tuple[str, int]]) -> Catal
 def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]) -> Catalog:
     """Return the unordered catalog of the objects in `sizes`, whose keys omit `subfolder`."""
     objects, prefix = Subfolder(store, subfolder), f"{subfolder}/".lstrip("/")
-    folders: set[tuple[str, str]] = set()
+    tags: dict[tuple[str, str], str] = {}  # by cluster ID and backup ID
     other_prefixes: set[str] = set()
     archives: dict[tuple[str, Incarnation], list[str]] = defaultdict(list)
     for key in sizes:
@@ -182,9 +195,10 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
         elif found and found[1] and found[4] == MANIFEST:
             other_prefixes.add(prefix + found[1])
         elif found and not found[1] and found[3] != LOG:
-            folders.add((found[2], found[3]))
+            ids = found[2], found[3]
+            tags[ids] = tags.get(ids) or name_tag_of(found[4])
     with ThreadPoolExecutor(READERS) as pool:
-        backups = list(pool.map(partial(_read_backup, objects, sizes), sorted(folders)))
+        backups = list(pool.map(partial(_read_backup, objects, sizes), sorted(tags)))
     manifests: dict[tuple[str, Incarnation], list[_Found]] = {key: [] for key in archives}
     for each in backups:
         if isinstance(each, _Found):
@@ -197,7 +211,11 @@ def _read_subfolder(store: ObjectStore, subfolder: str, sizes: Mapping[str, int]
     unusable = (each.damage if isinstance(each, _Found) else each for each in backups)
     return Catalog(
         tuple(msgspec.structs.replace(each, subfolder=subfolder) for each in timelines),
-        tuple(each._replace(folder=prefix + each.folder) for each in unusable if each),
+        tuple(
+            each._replace(folder=prefix + each.folder, tag=tags[each.folder, each.backup_id])
+            for each in unusable
+            if each
+        ),
         tuple(sorted(other_prefixes)),
     )
 

@@ -36,6 +36,7 @@ from faunadb.backup.manifest import (
     Part,
     backup_folder,
     encode_manifest,
+    name_tag,
 )
 from faunadb.backup.object_store import ObjectExists, ObjectStore
 from faunadb.backup.parts import PartWriter, iter_copy_pairs, read_copy
@@ -180,10 +181,8 @@ def _upload(
     counts = read_copy(engines, path, lambda reader: DocumentCounts(reader, record.last_ts))
     progress = context.progress
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
-    state_hash, parts = (
-        StateHash(),
-        _PartUploader(options, context.objects, context.random_bytes(4).hex()),
-    )
+    run = context.random_bytes(4).hex() + name_tag(options.cluster)
+    state_hash, parts = StateHash(), _PartUploader(options, context.objects, run)
     for pairs in iter_copy_pairs(engines, path):
         state_hash.add(pairs)
         counts.add(pairs)

@@ -31,7 +31,7 @@ DAMAGED = ".damaged"  # appended to an object's key, it names the record of that
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
-_PART = re.compile(r"data-[0-9]{5,}-[0-9a-f]{8}\.zst")
+_PART = re.compile(r"data-[0-9]{5,}-[0-9a-f]{8}([0-9a-f]{8})?\.zst")
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,6 +119,17 @@ def part_name(number: int, run: str) -> str:
     `run` is eight hex digits that identify the attempt, so attempts never overwrite each other.
     """
     return f"data-{number:05d}-{run}.zst"
+
+
+def name_tag(cluster: str) -> str:
+    """Return the end of `run`, which identifies a cluster's parts if they have no manifest."""
+    return hashlib.sha256(cluster.encode()).hexdigest()[:8] if cluster else ""
+
+
+def name_tag_of(object_name: str) -> str:
+    """Return the `name_tag` in the name of a part, or "" if it has none or is another object."""
+    found = _PART.fullmatch(object_name)
+    return found[1] or "" if found else ""
 
 
 def redacted(manifest: Manifest) -> Manifest:

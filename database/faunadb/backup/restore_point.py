@@ -171,6 +171,7 @@ def _check_no_later_cluster(catalog: Catalog, newest: Timeline, query: RestoreQu
     # Parts or an archive prove that a cluster existed, even if all its manifests were deleted.
     unknown = {folder for folder, _ in names} - known
     unknown -= {folder for folder, name in names if name not in ("", newest.cluster)}
+    unknown -= {each.folder for each in catalog.unusable if not each.may_belong_to(newest.cluster)}
     for folder in sorted(unknown):
         last_ts = max((t.last_ts for t in catalog.timelines if t.folder == folder), default=0)
         if not 0 < last_ts < newest.last_ts:

@@ -24,6 +24,7 @@ def find_namesakes(objects: ObjectStore, name: str) -> Catalog:
     """
     catalog = read_catalog(objects)
     known = {each.folder for each in catalog.timelines if each.cluster or each.first_backup_us}
+    known |= {each.folder for each in catalog.unusable if not each.may_belong_to(name)}
     problems = {each.folder: "it has a log archive but no backup" for each in catalog.timelines}
     problems |= {
         each.folder: f"backup {each.backup_id} is {each.problem}"

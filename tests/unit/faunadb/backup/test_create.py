@@ -6,6 +6,7 @@ modified.
 
 import asyncio
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -13,12 +14,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.create import BackupContext, BackupOptions, Verify, make_backup
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.object_store import FolderObjectStore, ObjectMissing, ObjectStore, StoreFailed
 from faunadb.backup.progress import Progress
+from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.verify import base_pairs, discard, find_manifest, missing_part, read_back
+from faunadb.cli.backup.namesakes import find_namesakes
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
@@ -32,6 +36,7 @@ from support.backup import (
     make_log,
     state_pairs,
 )
+from support.backup.history import History
 from support.store import MemoryKeyValue
 
 LOG = make_log(400, value_bytes=1000)
@@ -369,3 +374,19 @@ def test_reported_digest_is_that_of_the_stored_manifest(copy: Path, tmp_path: Pa
     for _ in range(2):
         digest = make_backup(options(copy, tmp_path), context(objects))["manifest_sha256"]
         assert find_manifest(objects, CLUSTER_ID, "b1", digest) is not None
+
+
+@pytest.mark.parametrize("manifest", [None, b"damaged"])
+@pytest.mark.parametrize("name", ["bank/ledger", "shop/orders", ""])
+def test_parts_without_a_manifest_stop_only_the_restore_of_a_possible_namesake(
+    copy: Path, tmp_path: Path, name: str, manifest: bytes | None
+) -> None:
+    objects = FolderObjectStore(tmp_path / "shared")
+    History(objects, cluster_id="0a" * 16).write(1).backup("own", 2)
+    make_backup(options(copy, tmp_path, "none", cluster=name), context(objects))
+    objects.delete(f"{FOLDER}/manifest.json")
+    if manifest:
+        objects.put(f"{FOLDER}/manifest.json", manifest)
+
+    with nullcontext() if name == "bank/ledger" else pytest.raises(TargetUnreachable):
+        select(find_namesakes(objects, "shop/orders"), RestoreQuery("shop/orders"))
