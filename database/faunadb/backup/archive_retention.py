@@ -2,7 +2,7 @@
 
 A point-in-time restore starts from a backup before the target. The entries up to an incarnation's
 oldest complete backup are therefore obsolete. An incarnation without a backup keeps all its
-segments, because its first backup may still be in progress.
+segments, because its first backup may still be in progress, until a later incarnation has one.
 
 Invariants:
 - Objects are deleted oldest first, so an interruption leaves no hole.
@@ -15,6 +15,7 @@ Note: every timestamp in a deleted segment is below the timestamp ceiling of eve
 """
 
 import asyncio
+import sys
 from collections.abc import Callable
 
 from faunadb.backup.archive_format import (
@@ -22,6 +23,7 @@ from faunadb.backup.archive_format import (
     Incarnation,
     archive_folder,
     gap_key,
+    parse_incarnation,
     parse_listing,
 )
 from faunadb.backup.encryption import Refused
@@ -61,9 +63,10 @@ def trim(objects: ObjectStore, cluster_id: str) -> int:
 
 
 def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> dict[str, int]:
-    """Map each archive folder to the log index of its oldest complete backup."""
+    """Map each archive folder that can be trimmed to the log index of its oldest backup."""
     oldest: dict[str, int] = {}
     authenticated: set[str] = set()
+    newest_number = 0  # of the incarnations with an authenticated backup
     for key in keys:
         match key.split("/")[-2:]:
             case [backup_id, name] if name == MANIFEST:
@@ -80,7 +83,11 @@ def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> d
                     oldest[folder] = min(manifest.index, oldest.get(folder, manifest.index))
                     if is_trusted:
                         authenticated.add(folder)
-    return {folder: index for folder, index in oldest.items() if folder in authenticated}
+                        newest_number = max(newest_number, incarnation.number)
+    incarnations = {parse_incarnation(key, cluster_id) for key in keys}
+    abandoned = (each for each in incarnations if each and each.number < newest_number)
+    unused = {archive_folder(cluster_id, each) for each in abandoned} - oldest.keys()
+    return dict.fromkeys(unused, sys.maxsize) | {folder: oldest[folder] for folder in authenticated}
 
 
 def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:

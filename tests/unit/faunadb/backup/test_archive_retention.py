@@ -65,9 +65,22 @@ def test_segments_before_the_oldest_backup_are_deleted(
     assert 0 == trim(store, CLUSTER_ID)
 
 
-def test_backup_of_another_incarnation_is_ignored(store: FolderObjectStore) -> None:
-    """Its history may differ from the archived one."""
+@pytest.mark.parametrize(("own_backups", "first_kept"), [([], 3), ([4], 0), ([9], 2)])
+def test_abandoned_incarnation_keeps_only_what_its_own_backups_need(
+    store: FolderObjectStore, own_backups: list[int], first_kept: int
+) -> None:
+    """It can never get another backup. Its newest segment holds its highest timestamp."""
     put_backup(store, 14, incarnation=2)
+    for index in own_backups:
+        put_backup(store, index)
+    trim(store, CLUSTER_ID)
+
+    assert RANGES[first_kept:] == remaining_ranges(store)
+
+
+def test_backup_of_another_incarnation_is_ignored(store: FolderObjectStore) -> None:
+    """Its history may differ from the archived one, whose first backup may be in progress."""
+    put_backup(store, 14, incarnation=0)
 
     assert 0 == trim(store, CLUSTER_ID)
     assert RANGES == remaining_ranges(store)
