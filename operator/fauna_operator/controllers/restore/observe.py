@@ -29,6 +29,8 @@ async def observe(
         return Backup.from_resource(resource) if resource is not None else None
 
     cluster = await kube.get("FaunaCluster", namespace, request.cluster)
+    may_lack_consent = phase == VALIDATING and not request.accepts_data_loss
+    clusters = await kube.find("FaunaCluster", namespace) if may_lack_consent else ()
     return Observation(
         target=_parse_target(cluster, policy) if cluster is not None else None,
         backup=await read_backup(source.backup_name if phase == PENDING else ""),
@@ -43,6 +45,7 @@ async def observe(
         other_restores=await _conflicting_restores(kube, request, cluster or {})
         if phase == PENDING
         else (),
+        cluster_statuses=tuple(each.get("status") or {} for each in clusters),
     )
 
 

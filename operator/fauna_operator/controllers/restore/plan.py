@@ -51,6 +51,7 @@ from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
 
 UNUSED_CLUSTER_ID = "0" * 32  # for a validation Job, which creates no member
+STALLED_S = 60.0  # a shorter fault of the archiver may only be its restart
 
 
 class TargetCluster(msgspec.Struct, frozen=True):
@@ -69,6 +70,7 @@ class Observation(msgspec.Struct, frozen=True):
     safety_backup: Backup | None = None
     validation_job: Job | None = None
     other_restores: tuple[str, ...] = ()  # in progress on the same cluster
+    cluster_statuses: tuple[Manifest, ...] = ()  # of the namespace, if consent may be missing
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -301,7 +303,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float, desire
         return Step(delete=job)
     if job.state != "Complete":
         return _wait(request, now, job.progress("validating the backup"), job.cause)
-    return _after_validation(request, job, now)
+    return _after_validation(request, observed, job, now)
 
 
 def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
@@ -330,11 +332,42 @@ def _create_validation_job(request: RestoreRequest, desired: Desired, now: float
     return Step(create=_trial_job(request, desired))
 
 
-def _after_validation(request: RestoreRequest, job: Job, now: float) -> Step:
+def _is_ahead_of_archive(status: Manifest, now: float) -> bool:
+    """Return whether a cluster accepts writes of which its store may show no trace."""
+    archive = find_condition(status, "ArchiveHealthy", "False")
+    if not archive or not find_condition(status, "Available", "True"):
+        return False
+    is_lasting = now - epoch(archive["lastTransitionTime"]) > STALLED_S
+    is_traced = archive["reason"] in ("NoBackup", "BackupDamaged", "ArchiveGap", "ArchiveDamaged")
+    return archive["reason"] == "ArchiveLagging" or (is_lasting and not is_traced)
+
+
+def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, now: float) -> str:
+    """Return why the latest point that the Job selected needs consent, or ""."""
+    source = request.status.source
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    implies_latest = not (request.target_time or request.target_index or source.backup_id)
+    if request.target_time != LATEST and not implies_latest:
+        return ""
+    for status in observed.cluster_statuses:
+        is_source = status.get("clusterID") == job.result.get("from_cluster_id")
+        if is_source and _is_ahead_of_archive(status, now):
+            last = iso(job.result.get("txn_ts", 0) / 1e6)
+            return (
+                "the source cluster is running but its log is not being archived, so its writes "
+                f"after {last} would be left out; correct its ArchiveHealthy condition, or add "
+                "--accept-data-loss (confirm.acceptDataLoss in a manifest)"
+            )
+    return ""
+
+
+def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
     """Store the selected point, then move on or, in a dry run, report the result."""
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
     if _needs_selection(request, source):
+        if why := _missing_consent(request, observed, job, now):
+            return _update_status(request, now, phase=FAILED, message=why)
         return _store_selection(request, source, job, now)
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))

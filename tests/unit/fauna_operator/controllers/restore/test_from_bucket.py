@@ -3,16 +3,21 @@
 import asyncio
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
 
 from fauna_operator.controllers.cluster.plan.restore.total_loss import ATTEMPTS_MAX
+from fauna_operator.controllers.restore.observe import observe
+from fauna_operator.controllers.restore.plan import plan as plan_restore
 from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.errors import Refused
-from fauna_operator.model import names
+from fauna_operator.model import Job, RestoreRequest, names
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import ANY_LABELS, Labels, Object
+from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.stores import store_access
 from fauna_operator.runtime.metrics import Metrics
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
@@ -373,3 +378,42 @@ def test_job_mounts_only_the_ca_key_and_no_credentials(storage: Object, url: str
     assert [[{"key": "root.pem", "path": "ca.crt"}]] == [
         v["secret"]["items"] for v in access.volumes
     ]
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_available", "consents", "is_refused"),
+    [
+        ("ArchiveLagging", True, False, True),
+        ("StoreUnavailable", True, False, True),
+        ("NotChecked", True, False, True),
+        ("ArchiveLagging", True, True, False),
+        ("ArchiveLagging", False, False, False),  # no later write is known
+        ("ArchiveGap", True, False, False),  # the store shows this, so the Job decides
+    ],
+)
+def test_latest_needs_consent_while_the_running_source_is_not_archived(
+    reason: str, is_available: bool, consents: bool, is_refused: bool
+) -> None:
+    states = {"Available": str(is_available), "ArchiveHealthy": "False"}
+    entries = [
+        {"type": kind, "status": state, "reason": reason, "lastTransitionTime": LONG_AGO}
+        for kind, state in states.items()
+    ]
+    source = {"status": {"clusterID": "a" * 32, "conditions": entries}}
+    spec = {
+        "source": {"external": {"storage": STORAGE}},
+        "target": {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}},
+        "confirm": {"acceptDataLoss": consents},
+    }
+    status = {"phase": "Validating", "source": {"storage": STORAGE}}
+    metadata = {"name": "back", "namespace": NAMESPACE, "uid": "r1"}
+    request = RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": status})
+    kube = Mock(get=AsyncMock(return_value=None), find=AsyncMock(return_value=[source]))
+    result = {"from_cluster_id": "a" * 32, "backup_id": "b1", "index": 7, "txn_ts": 1}
+    job = Job("back-validate", "j", "1", "r1", state="Complete", result=result)
+    observed = replace(asyncio.run(observe(kube, request, DEFAULT_POLICY)), validation_job=job)
+
+    step = plan_restore(request, observed, epoch(LONG_AGO) + 600, DEFAULT_POLICY)
+
+    assert step.status is not None
+    assert is_refused == (step.status.phase == "Failed")
