@@ -30,12 +30,14 @@ from faunadb.backup.log_source import (
     Survey,
     rank_members,
 )
+from faunadb.backup.manifest import encode_manifest
 from faunadb.backup.object_store import FolderObjectStore, ObjectStore, StoredObject, StoreFailed
 from faunadb.backup.replay import stored_read_point
 from faunadb.model.codec import HashPoint, RaiseCeiling, Transaction, encode_payload
 from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
-from support.backup import CLUSTER_ID, SALT, STARTED_US
+from support.backup import CLUSTER_ID, SALT, STARTED_US, apply_log, make_log, make_manifest
+from support.store import MemoryKeyValue
 
 pytestmark = pytest.mark.anyio
 HANG_S = 30
@@ -548,7 +550,10 @@ async def test_catalog_does_not_read_every_segment_of_an_idle_cluster(
     await harness.restart()
     await harness.until(lambda: harness.archive.status().read_point_ts == STARTED_US + 40)
     await harness.stop()
+    manifest = make_manifest(apply_log(MemoryKeyValue(), make_log(2)))
+    manifest = msgspec.structs.replace(manifest, backup_id="b1", index=2, last_ts=0)
+    harness.objects.put(f"{CLUSTER_ID}/b1/manifest.json", encode_manifest(manifest))
     objects = Mock(wraps=harness.objects)
 
     assert STARTED_US + max(writes) == read_catalog(objects).timelines[0].last_ts
-    assert objects.get.call_count <= 3
+    assert objects.get.call_count <= 4
