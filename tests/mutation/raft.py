@@ -6,7 +6,58 @@ TESTS = "tests/unit/faunadb/raft"
 QUORUM_INDEX = "index = joint_value(s.membership.voters, s.membership.outgoing, reached)"
 GRANTED = "granted = can_vote and s.joined and m.last >= s.log.last"
 
+REPAIR = "tests/unit/faunadb/raft/test_repair.py"
+
 MUTATIONS = (
+    Mutation(
+        name="member without a state campaigns",
+        file="raft/election.py",
+        old="        and s.may_apply\n",
+        new="        and s.installing is None\n",
+        test=f"{REPAIR}::test_member_without_state_does_not_accept_leadership",
+    ),
+    Mutation(
+        name="snapshot for a missing state replaces the log",
+        file="raft/follower.py",
+        old="s.resume_after_snapshot(meta.id.index)",
+        new="s.log.commit = Index(0)\n        s.reset_to_snapshot(meta)",
+        test=f"{REPAIR}::test_installation_keeps_the_acknowledged_entries_after_the_snapshot",
+    ),
+    Mutation(
+        name="kept log need not be durable",
+        file="raft/follower.py",
+        old=" and s.installing.id.index <= s.log.synced",
+        new="",
+        test=f"{REPAIR}::test_installation_waits_until_the_kept_log_is_durable",
+    ),
+    Mutation(
+        name="reports from before a discard request count",
+        file="raft/leader.py",
+        old="confirmed >= report.discard_round",
+        new="confirmed > 0",
+        test=f"{REPAIR}::test_discard_needs_a_majority_of_other_intact_states",
+    ),
+    Mutation(
+        name="member with a grant counts as intact",
+        file="raft/progress.py",
+        old=" and not self.is_discard_granted",
+        new="",
+        test=f"{REPAIR}::test_simultaneous_requests_are_granted_one_after_the_other",
+    ),
+    Mutation(
+        name="state is discarded although other logs lack its entries",
+        file="raft/leader.py",
+        old="            and other.match >= report.discard_index\n",
+        new="",
+        test=f"{REPAIR}::test_discard_waits_until_the_other_logs_reach_the_state",
+    ),
+    Mutation(
+        name="grant of another process is used",
+        file="raft/follower.py",
+        old="m.discard_granted == s.discard_request",
+        new="s.discard_request",
+        test=f"{REPAIR}::test_grant_is_void_in_another_process_or_term",
+    ),
     Mutation(
         name="leader counts its own entry before it is synced",
         file="raft/leader.py",

@@ -43,6 +43,7 @@ from faunadb.raft.events import (
     Applied,
     ApplyPaused,
     ChangeRequested,
+    DiscardRequested,
     DiskState,
     Event,
     EvictionAllowed,
@@ -112,6 +113,33 @@ _FROM_LEADER = (AppendEntries, Heartbeat)
 _REGARDLESS_OF_TERM = (PreVoteRequest, PreVoteResponse, InstallSnapshot)
 
 
+class StorageView:
+    """The read-only status of a member's state, and of the log that it must keep."""
+
+    def __init__(self, s: State) -> None:
+        self._s = s
+
+    @property
+    def has_state(self) -> bool:
+        """False while this member needs a snapshot before it can apply entries or lead."""
+        return self._s.has_state
+
+    @property
+    def blocks_election(self) -> bool:
+        """True if this member has no state and no leader, and a candidate's log was older."""
+        return self._s.blocks_election
+
+    @property
+    def may_compact(self) -> bool:
+        """False while this member has no state or asks to delete it, and must keep its log."""
+        return self._s.has_state and not self._s.discard_request
+
+    @property
+    def log_needed_after(self) -> Index:
+        """The index after which some member may need the log. 0 until a leader has reported it."""
+        return self._s.log_needed_after
+
+
 class Core:
     """The Raft state machine of one member.
 
@@ -124,6 +152,7 @@ class Core:
         assert len(nonce) == NONCE_BYTES
         assert member > NO_MEMBER
         self._s = State(config, member, nonce, restored)
+        self.storage = StorageView(self._s)
 
     def step(self, event: Event) -> Update:
         """Process one event and return the effects that the caller must perform."""
@@ -143,7 +172,7 @@ class Core:
             case ApplyPaused():
                 s.set_apply_paused(paused=event.paused)
             case EvictionAllowed():
-                s.log.evict(min(event.index, s.applied))
+                _on_eviction_allowed(s, event.index)
             case ReadRequested():
                 handlers = leader if s.role is Role.LEADER else follower
                 handlers.request_read(s, event.token)
@@ -195,7 +224,7 @@ class Core:
     def ticks_until_due(self) -> int:
         """The number of ticks, at least 1, before the last of which a `Tick` has no effect."""
         s = self._s
-        if s.applied < s.log.commit:
+        if s.applied < s.log.commit and s.has_state:
             return 1  # Any event returns more entries to apply.
         due = leader.next_deadline(s) if s.role is Role.LEADER else follower.next_deadline(s)
         return max(1, due - s.now)
@@ -312,11 +341,12 @@ class Core:
             assert s.change_token is None
         if s.role in CAMPAIGNING_ROLES:
             assert s.leader == NO_MEMBER
-            assert s.installing is None
+            assert s.may_apply
 
 
 def _check_leader(s: State) -> None:
     assert s.leader == s.me == s.vote
+    assert s.has_state
     assert s.durable, "a leader's term and vote must be durable"
     assert s.peers.keys() == s.membership.member_ids - {s.me}
     uncommitted_bytes = changes_count = 0
@@ -347,6 +377,15 @@ def _on_synced(s: State) -> None:
         leader.maybe_commit(s)
     elif s.role is Role.CANDIDATE:
         election.own_vote_synced(s)
+    else:
+        follower.install_if_synced(s)
+
+
+def _on_eviction_allowed(s: State, index: Index) -> None:
+    if s.has_state:
+        s.log.evict(min(index, s.applied))
+    else:
+        s.log.evict_for_replay(index)
 
 
 def _on_log_read(s: State, read: LogRead) -> None:
@@ -360,6 +399,7 @@ def _on_rare_event(
     s: State,
     event: SnapshotPersisted
     | SnapshotSent
+    | DiscardRequested
     | ChangeRequested
     | TransferRequested
     | DiskState
@@ -370,11 +410,12 @@ def _on_rare_event(
             follower.snapshot_persisted(s, event.meta)
         case SnapshotSent():
             leader.snapshot_sent(s, event.to, ok=event.ok)
+        case DiscardRequested():
+            s.discard_request = 0 if s.role is Role.LEADER else event.request
         case ChangeRequested():
             _on_change_requested(s, event)
         case TransferRequested():
-            if s.role is Role.LEADER:
-                leader.request_transfer(s, event.to, event.excluded)
+            leader.request_transfer(s, event.to, event.excluded)
         case DiskState():
             s.timing.stall = event.stall_ticks
             if s.role is Role.LEADER:
@@ -510,6 +551,7 @@ def restore(
     *,
     applied: Index,
     joined: bool = False,
+    has_state: bool = True,
 ) -> Restored:
     """Build the initial state of a `Core` from the results of disk recovery.
 
@@ -530,6 +572,7 @@ def restore(
             configurations=configurations,
             applied=applied,
             joined=joined,
+            has_state=has_state,
         )
     if not snapshot.configuration_id.index:
         raise Corrupt("snapshot", "the snapshot has no configuration_id")
@@ -548,6 +591,7 @@ def restore(
         configuration_at=snapshot.id.index,
         applied=applied,
         joined=True,
+        has_state=has_state,
         stale_from=Index(snapshot.id.index + 1) if stale else None,
     )
 

@@ -24,7 +24,7 @@ from faunadb.raft.state import NO_MEMBER, State
 
 
 def may_campaign(s: State, *, forced: bool = False) -> bool:
-    """Return True if this member is a voter with a log and a responsive disk.
+    """Return True if this member is a voter with a log, a state and a responsive disk.
 
     A member that is installing a snapshot or has a large apply backlog does not campaign, because a
     leader serves queries from its applied state. A member in a long sync waits for the end of it,
@@ -37,7 +37,7 @@ def may_campaign(s: State, *, forced: bool = False) -> bool:
         and s.membership.nonces.get(s.me, s.nonce) == s.nonce
         and s.joined
         and s.log.last.index > 0
-        and s.installing is None
+        and s.may_apply
         and not s.log.is_far_behind
         and (not s.timing.own_disk_hangs if forced else s.timing.stall < s.timing.minimum)
     )
@@ -89,6 +89,8 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
     granted = granted and not timing.own_disk_hangs
     if granted:
         timing.defer_campaign(s.term, s.now)
+    elif not s.has_state and s.leader == NO_MEMBER and m.last < s.log.last:
+        s.blocks_election = True  # Its newer entries may be committed, so it must not give way.
     sync = max(timing.sync, timing.stall) if granted else 0
     s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted, sync))
     if s.role is not Role.PRE_CANDIDATE:

@@ -93,6 +93,18 @@ class SnapshotSent(msgspec.Struct, frozen=True, gc=False):
     ok: bool
 
 
+class DiscardRequested(msgspec.Struct, frozen=True, gc=False):
+    """A request for the leader's permission to delete the state before a new one is received.
+
+    `request` is a random number from 1 to 2**63 - 1, or 0 to withdraw the request. The result is
+    `Update.discard_state`. There is no refusal, and a leader ignores its own request. The caller
+    must not compact the log while `StorageView.may_compact` is False, so it should withdraw a
+    request that is not granted within a few seconds.
+    """
+
+    request: int
+
+
 class Applied(msgspec.Struct, frozen=True, gc=False):
     """The state machine has applied all entries up to `index`."""
 
@@ -198,6 +210,7 @@ Event = (
     | Persisted
     | SnapshotPersisted
     | SnapshotSent
+    | DiscardRequested
     | Applied
     | ApplyPaused
     | EvictionAllowed
@@ -307,7 +320,10 @@ class Update(msgspec.Struct, frozen=True):
       durable are always in this list (safety rule 20).
     - `committed` must be applied in order. These entries are committed and locally durable.
     - `reads_ready` holds the results of read requests.
-    - `install_snapshot` is a received snapshot that must replace the local state.
+    - `install_snapshot` is a received snapshot that must replace the local state. If its index
+      is at most `Core.commit`, the log is durable up to it and must be kept. That happens only on a
+      member without a state. Otherwise the log must be restarted after the snapshot's entry.
+    - `discard_state` is True if the state may be deleted. The member has no state from now on.
     - `send_snapshot` and `read_log` request snapshot transfers and reads from the WAL.
     - `role` is set if the role, term or leader has changed.
     - `configuration` is set if the latest configuration has changed. It may be uncommitted.
@@ -327,6 +343,7 @@ class Update(msgspec.Struct, frozen=True):
     configuration: ConfigurationEntry | None = None
     changes: tuple[ChangeResult, ...] = ()
     proposal_dropped: bool = False
+    discard_state: bool = False
 
 
 EMPTY = Update()

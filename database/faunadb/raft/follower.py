@@ -20,6 +20,7 @@ from faunadb.raft.messages import (
     InstallSnapshot,
     ReadRequest,
     ReadResponse,
+    StateStatus,
     TimeoutNow,
 )
 from faunadb.raft.reads import QueuedRead
@@ -92,6 +93,9 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
     s.leader_commit = max(s.leader_commit, m.leader_commit)
     s.majority_applied = max(s.majority_applied, m.majority_applied)
     s.reached_at = max(s.reached_at, s.now - m.unanswered_ticks)
+    s.log_needed_after = m.log_needed_after
+    if m.discard_granted and m.discard_granted == s.discard_request and s.installing is None:
+        s.has_state, s.discard_request, s.discard_state = False, 0, True
     timing = s.timing
     timing.peer_sync = m.sync_ticks
     if m.round_trip_ticks != timing.round_trip:
@@ -101,8 +105,23 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
     if m.commit > s.log.commit and s.joined and s.installing is None:
         _commit_acknowledged(s, m)
     if m.round:
-        response = HeartbeatResponse(s.me, s.term, m.round, timing.stall, timing.sync, s.applied)
+        response = HeartbeatResponse(
+            s.me,
+            s.term,
+            m.round,
+            timing.stall,
+            timing.sync,
+            s.applied,
+            _state_status(s),
+            s.discard_request,
+        )
         s.send(m.sender, response)
+
+
+def _state_status(s: State) -> StateStatus:
+    if s.has_state:
+        return StateStatus.INTACT
+    return StateStatus.MISSING if s.installing is None else StateStatus.INSTALLING
 
 
 def _commit_acknowledged(s: State, m: Heartbeat) -> None:
@@ -178,6 +197,8 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
     If the log already contains the snapshot's last entry, advancing the commit index is enough. A
     snapshot from an earlier term is still valid, because it holds only committed entries. A
     transfer can take long, so the message does not count as contact with the leader.
+
+    A member without a state installs any snapshot from which its log can continue.
     """
     snapshot_id = m.meta.id
     if s.installing is not None or not m.meta.configuration_id.index:
@@ -188,15 +209,32 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
         if s.role in CAMPAIGNING_ROLES:
             s.become_follower(s.term, NO_MEMBER)
         s.installing = s.install_snapshot = m.meta
+    elif not s.has_state and snapshot_id.index >= s.applied:
+        s.installing, s.awaits_sync = m.meta, True
+        install_if_synced(s)
     elif s.leader != NO_MEMBER:
         s.send_synced(s.leader, AppendResponse(s.me, s.term, s.log.commit))
 
 
+def install_if_synced(s: State) -> None:
+    """Begin an installation that keeps the log, once the log is durable up to the snapshot."""
+    if s.awaits_sync and s.installing is not None and s.installing.id.index <= s.log.synced:
+        s.install_snapshot, s.awaits_sync = s.installing, False
+
+
 def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:
-    """Restart the log from an installed snapshot and report the new position to the leader."""
+    """Continue from an installed snapshot and report the new position to the leader.
+
+    A log that contains the snapshot's entry is kept, because this member may have acknowledged the
+    entries after it.
+    """
     assert s.installing == meta, "the installed snapshot is not the requested one"
-    s.installing = None
-    s.reset_to_snapshot(meta)
+    s.installing, s.discard_request = None, 0
+    s.has_state, s.blocks_election = True, False
+    if meta.id.index <= s.log.commit:
+        s.resume_after_snapshot(meta.id.index)
+    else:
+        s.reset_to_snapshot(meta)
     if s.leader != NO_MEMBER:
         s.send_synced(s.leader, AppendResponse(s.me, s.term, meta.id.index))
 

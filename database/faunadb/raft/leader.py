@@ -36,6 +36,7 @@ from faunadb.raft.messages import (
     HeartbeatResponse,
     ReadRequest,
     ReadResponse,
+    StateStatus,
     TimeoutNow,
 )
 from faunadb.raft.progress import Progress, ProgressState
@@ -54,7 +55,7 @@ def become_leader(s: State) -> None:
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
     s.timing.is_electing = False
     s.peers = {}
-    s.transfer_to = NO_MEMBER
+    s.transfer_to, s.discard_request = NO_MEMBER, 0
     s.uncommitted_bytes = sum(len(e.raw) for e in s.log.iter_from(s.log.commit + 1))
     s.term_start_index = s.log.last.index + 1
     s.heartbeat_at = s.now
@@ -80,6 +81,8 @@ def tick(s: State) -> None:
         _advance_transfer(s)
     for read in s.reads.expire(s.now - s.timing.contact_timeout):
         s.complete_read(read, None)
+    s.log_needed_after = _log_needed_after(s)
+    _grant_discards(s)
     _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
 
 
@@ -124,10 +127,30 @@ def _send_heartbeat(s: State, peer: Progress, commit: Index, round_: int) -> Non
     sync = max(s.timing.sync, s.timing.peer_sync)
     round_trip = max(s.timing.round_trip, peer.round_trip.ticks)
     unanswered = s.now - peer.last_contact_at
+    granted = peer.report.discard_request if peer.report.is_discard_granted else 0
     heartbeat = Heartbeat(
-        s.me, s.term, commit, round_, sync, round_trip, s.log.commit, s.majority_applied, unanswered
+        s.me,
+        s.term,
+        commit,
+        round_,
+        sync,
+        round_trip,
+        s.log.commit,
+        s.majority_applied,
+        unanswered,
+        s.log_needed_after,
+        granted,
     )
     s.send(peer.member, heartbeat)
+
+
+def _log_needed_after(s: State) -> Index:
+    """Return the lowest acknowledged index among the members that do not need a snapshot.
+
+    A member that has acknowledged nothing in this term counts with the previous result.
+    """
+    waiting = [peer for peer in s.peers.values() if peer.state is not ProgressState.SNAPSHOT]
+    return min([s.log.commit, *(peer.match or s.log_needed_after for peer in waiting)])
 
 
 def _new_progress(s: State, member: MemberId, nonce: bytes) -> Progress:
@@ -232,7 +255,8 @@ def _fetch_evicted(s: State, peer: Progress) -> None:
 
 def _request_snapshot(s: State, peer: Progress) -> None:
     peer.become_snapshot()
-    s.send_snapshot.append(SendSnapshot(peer.member, Index(peer.next)))
+    if not peer.report.is_repairing:
+        s.send_snapshot.append(SendSnapshot(peer.member, Index(peer.next)))
 
 
 def _send_append(s: State, peer: Progress, prev: EntryId, block: bytes, last: int) -> None:
@@ -321,6 +345,8 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     peer.last_contact_at, peer.paused = s.now, False
     peer.stall_ticks, peer.sync_ticks = m.stall_ticks, m.sync_ticks
     peer.applied = m.applied
+    if peer.report.on_response(m, s.reads.round) and m.state_status is StateStatus.MISSING:
+        _repair(s, peer)
     peer.round_trip.on_response(m.round, s.now)
     if m.round > peer.round_acked:
         peer.round_acked = m.round
@@ -340,6 +366,57 @@ def snapshot_sent(s: State, to: MemberId, *, ok: bool) -> None:
     peer = s.peers.get(to)
     if peer is not None:
         peer.on_snapshot_finished(s.log.last.index, ok=ok)
+        peer.report.on_snapshot_finished(s.reads.round)
+
+
+# ---------------------------------------------------------------- members without a state
+
+
+def _repair(s: State, peer: Progress) -> None:
+    """Send a snapshot to a peer without a state, unless one is being sent."""
+    if not peer.report.is_repairing and peer.state is not ProgressState.SNAPSHOT:
+        peer.report.is_repairing = True
+        s.send_snapshot.append(SendSnapshot(peer.member, peer.applied))
+
+
+def _grant_discards(s: State) -> None:
+    """Allow a peer to delete its state if a majority without it has reported intact states since.
+
+    Their logs must have the entries that only the peer's state still holds. A peer with a grant
+    does not count for the next one.
+    """
+    for peer in s.peers.values():
+        report = peer.report
+        if not report.discard_request or report.is_discard_granted or s.membership.pending:
+            continue
+        rounds = {
+            member: other.report.round
+            for member, other in s.peers.items()
+            if other is not peer
+            and other.report.is_intact
+            and other.match >= report.discard_index
+            and other.is_in_contact(s.now, s.timing)
+        }
+        rounds[s.me] = s.reads.round
+        confirmed = joint_value(s.membership.voters, s.membership.outgoing, rounds)
+        report.is_discard_granted = confirmed >= report.discard_round
+
+
+def _has_state(s: State, member: MemberId) -> bool:
+    return member == s.me or s.peers[member].report.is_intact
+
+
+def _check_intact_quorum(s: State, planned: Configuration) -> str:
+    """Return an error message if `planned` removes a state that a majority needs, or ""."""
+    remaining = {peer.id for peer in planned.voters}
+    lacking = sorted(member for member in remaining if not _has_state(s, member))
+    removes_state = any(_has_state(s, member) for member in s.membership.voters - remaining)
+    if removes_state and len(lacking) * 2 >= len(remaining):
+        return (
+            f"{len(lacking)} of the {len(remaining)} remaining voters have no intact state: "
+            f"{lacking}; retry after they have received a snapshot"
+        )
+    return ""
 
 
 # ---------------------------------------------------------------- commit
@@ -446,7 +523,7 @@ def request_change(s: State, request: ChangeRequested) -> None:
     """Append the requested configuration, or reject the request with an error message."""
     planned = _check_preconditions(s, request) or _next_configuration(s, request)
     if not isinstance(planned, str):
-        planned = _check_active_quorum(s, planned) or planned
+        planned = _check_active_quorum(s, planned) or _check_intact_quorum(s, planned) or planned
     if isinstance(planned, str):
         s.complete_change(request.token, planned)
     else:
@@ -521,6 +598,8 @@ def _check_caught_up(s: State, learner: Peer) -> str:
     peer = s.peers[learner.id]
     if peer.nonce != learner.nonce:
         return f"member {peer.member} has a different data directory (nonce) than the request"
+    if not peer.report.is_intact:
+        return f"member {peer.member} has no intact state; retry after it has received a snapshot"
     if not peer.keeps_up(s.log.last.index, s.now, s.timing):
         missing_count = s.log.last.index - peer.match
         return f"member {peer.member} has not caught up: it lacks {missing_count} entries"
@@ -542,10 +621,12 @@ def request_transfer(s: State, to: MemberId, excluded: frozenset[int]) -> None:
     """Start a leadership transfer to the voter `to`, or to the best candidate if it is 0.
 
     Proposals are dropped during the transfer, which is abandoned after the contact timeout plus the
-    time that the target's disk needs. A target that is not another voter is ignored.
+    time that the target's disk needs. A target that is not another voter with a state is ignored.
     """
+    if s.role is not Role.LEADER:
+        return
     target = to if to != NO_MEMBER else _transfer_target(s, excluded)
-    if target in s.peers and target in s.membership.voters:
+    if target in s.peers and target in s.membership.voters and _has_state(s, target):
         s.transfer_to = target
         allowance = s.timing.allowance_for(s.peers[target].sync_ticks)
         s.transfer_until = s.now + s.timing.contact_timeout + allowance
@@ -562,11 +643,13 @@ def _advance_transfer(s: State) -> None:
 
 
 def _transfer_target(s: State, excluded: frozenset[int] = frozenset()) -> MemberId:
-    """Return the responsive voter with the most replicated entries, or `NO_MEMBER`."""
+    """Return the responsive voter with a state and the most entries, or `NO_MEMBER`."""
     eligible = [
         peer
         for member, peer in s.peers.items()
-        if member in s.membership.voters - excluded and peer.is_responsive(s.now, s.timing)
+        if member in s.membership.voters - excluded
+        and peer.is_responsive(s.now, s.timing)
+        and peer.report.is_intact
     ]
     best = max(
         eligible,

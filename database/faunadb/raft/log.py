@@ -43,6 +43,7 @@ class RaftLog:
     - `last` is the last entry of the log, or `base` if no entry is in memory.
     - `commit` is the highest index that is known to be committed.
     - `synced` is the highest index that is durable on the local disk.
+    - `commit_synced` is the commit index that the WAL has recorded, where reads of the WAL end.
     - `emitted` is the highest index that has been passed to the state machine.
     - `is_paused` is True while the state machine accepts no further entries.
     """
@@ -55,11 +56,11 @@ class RaftLog:
         self.commit = commit
         # Recovery has synced every entry that it read (safety rule 14).
         self.synced = self.last.index
-        self.emitted = base.index
+        self.commit_synced = self.emitted = base.index
         self.is_paused = False
         self._entries = list(entries)
         self._replayed: tuple[Entry, ...] = ()  # Read from the WAL and not yet emitted.
-        # Pending writes, oldest first, as [sequence, last index covered].
+        # Pending writes, oldest first, as [sequence, last index covered, commit index].
         self._writes: deque[list[int]] = deque()
 
     # ------------------------------------------------------------ lookups
@@ -128,7 +129,13 @@ class RaftLog:
 
     def evict(self, through: int) -> None:
         """Drop the entries up to `through` from memory, except those not yet emitted."""
-        through = min(through, self.emitted)
+        self._evict(min(through, self.emitted))
+
+    def evict_for_replay(self, through: int) -> None:
+        """Drop the entries up to `through` from memory, as far as the WAL can replay them."""
+        self._evict(min(through, self.commit_synced))
+
+    def _evict(self, through: int) -> None:
         if through <= self.base.index:
             return
         term = self.term_at(through)
@@ -145,6 +152,11 @@ class RaftLog:
         self._limit_synced(0)
         self.commit = self.synced = self.emitted = base.index
 
+    def resume_after(self, index: Index) -> None:
+        """Keep all entries, and emit those after the installed snapshot at `index` next."""
+        assert index <= min(self.commit, self.synced), "the log must cover the snapshot"
+        self._replayed, self.emitted = (), index
+
     def _limit_synced(self, covered: int) -> None:
         self.synced = min(self.synced, Index(covered))
         for write in self._writes:
@@ -154,12 +166,13 @@ class RaftLog:
 
     def start_write(self, sequence: int) -> None:
         """Record that the write `sequence` covers the log up to its current end."""
-        self._writes.append([sequence, self.last.index])
+        self._writes.append([sequence, self.last.index, self.commit])
 
     def finish_write(self, sequence: int) -> None:
         """Advance `synced` now that the write `sequence` and all earlier ones are durable."""
         while self._writes and self._writes[0][0] <= sequence:
-            _, covered = self._writes.popleft()
+            _, covered, commit = self._writes.popleft()
+            self.commit_synced = Index(commit)
             if covered > self.synced:
                 self.synced = Index(covered)
 

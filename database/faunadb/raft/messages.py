@@ -12,6 +12,7 @@ has consecutive entries with non-decreasing terms, valid configurations, and ter
 counters in the range 0 to 2**63 - 1.
 """
 
+from enum import IntEnum
 from typing import Annotated
 
 import msgspec
@@ -41,6 +42,14 @@ _Sender = Annotated[MemberId, msgspec.Meta(ge=1, le=COUNT_MAX)]
 _Term = Annotated[Term, msgspec.Meta(ge=0, le=COUNT_MAX)]
 _Index = Annotated[Index, msgspec.Meta(ge=0, le=COUNT_MAX)]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
+
+
+class StateStatus(IntEnum):
+    """The condition of a member's state, which is the result of applying its log."""
+
+    INTACT = 0
+    MISSING = 1  # It is damaged or was discarded, and the member needs a snapshot.
+    INSTALLING = 2  # It is missing, but a snapshot has arrived.
 
 
 class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
@@ -129,6 +138,8 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     - `leader_commit` is the leader's own commit index, and `majority_applied` is the index that a
       quorum has applied. The receiver uses them only to measure its lag.
     - `unanswered_ticks` is the time since the leader last received a response from the receiver.
+    - `log_needed_after` is the index after which some member may still need the log.
+    - `discard_granted` is the receiver's `discard_request` if it is granted, and otherwise 0.
     """
 
     sender: _Sender
@@ -140,13 +151,16 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
     leader_commit: _Index = Index(0)
     majority_applied: _Index = Index(0)
     unanswered_ticks: _Count = 0
+    log_needed_after: _Index = Index(0)
+    discard_granted: _Count = 0
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     """A confirmation that the sender was still in `term` when it received `round`.
 
     `stall_ticks` is the age of the sender's oldest pending fsync, and `sync_ticks` is the time that
-    its recent ones took. `applied` is the last index that it has applied.
+    its recent ones took. `applied` is the last index that it has applied. `discard_request` is
+    not 0 while it asks for permission to delete its state (see `DiscardRequested`).
     """
 
     sender: _Sender
@@ -155,6 +169,8 @@ class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, 
     stall_ticks: _Count
     sync_ticks: _Count = 0
     applied: _Index = Index(0)
+    state_status: StateStatus = StateStatus.INTACT
+    discard_request: _Count = 0
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):

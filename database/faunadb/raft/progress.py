@@ -7,7 +7,7 @@ A peer is in one of three states:
     SNAPSHOT    The peer needs a snapshot, which is sent over a separate connection.
 
 If the entries that a peer needs are no longer in memory, nothing is sent while they are read from
-the WAL.
+the WAL. A peer without a state is sent a snapshot too, but stays in its replication state.
 
 Progress is tied to a member ID and the nonce of its data directory. Acknowledgements from a
 previous directory with the same ID do not count (safety rule 22 in `docs/internals/safety.md`).
@@ -21,6 +21,7 @@ from enum import Enum
 import msgspec
 
 from faunadb.raft.entries import NO_ENTRY, EntryId, Index, MemberId
+from faunadb.raft.messages import HeartbeatResponse, StateStatus
 from faunadb.raft.timing import RoundTrip, Timing
 
 
@@ -46,6 +47,45 @@ class ProgressView(msgspec.Struct, frozen=True):
     ticks_since_contact: int
     is_responsive: bool
     caught_up: bool
+    has_state: bool = True
+
+
+class StateReport:
+    """The leader's knowledge of a peer's state, from the peer's heartbeat responses.
+
+    - `status` is the reported condition, and `round` is the heartbeat round of that report.
+    - `is_repairing` is True while a snapshot is sent to replace a missing state.
+    - `discard_request` identifies the peer's request to delete its state, or is 0.
+    - `discard_round` is the first round that began after that request had arrived.
+    - `discard_index` is the index that the peer had applied then. It keeps the later entries.
+    - `is_discard_granted` is True from the grant until the peer no longer reports the request.
+    """
+
+    def __init__(self) -> None:
+        self.status = StateStatus.INTACT
+        self.round = self._outdated_round = 0
+        self.is_repairing = self.is_discard_granted = False
+        self.discard_request = self.discard_round = self.discard_index = 0
+
+    @property
+    def is_intact(self) -> bool:
+        return self.status is StateStatus.INTACT and not self.is_discard_granted
+
+    def on_response(self, m: HeartbeatResponse, latest_round: int) -> bool:
+        """Record a report, or return False if it is outdated. `latest_round` is the leader's."""
+        if m.round <= self._outdated_round:
+            return False
+        self.status, self.round, self._outdated_round = m.state_status, m.round, m.round
+        if m.discard_request != self.discard_request:
+            self.discard_request, self.discard_index = m.discard_request, m.applied
+            self.discard_round, self.is_discard_granted = latest_round + 1, False
+            # Heartbeats can be reordered, so a higher round may have been answered earlier.
+            self._outdated_round = latest_round
+        return True
+
+    def on_snapshot_finished(self, latest_round: int) -> None:
+        """Ignore the reports that the peer may have sent before it received the snapshot."""
+        self.is_repairing, self._outdated_round = False, latest_round
 
 
 class Progress:
@@ -63,6 +103,7 @@ class Progress:
     - `stall_ticks` is the age of the peer's oldest pending fsync, as last reported.
     - `sync_ticks` is the time that the peer's recent fsyncs took, as last reported.
     - `applied` is the last index that the peer has applied, as last reported.
+    - `report` describes the peer's state.
     - `round_trip` measures the time that the peer takes to respond to a heartbeat.
     - `round_acked` is the latest read round that the peer has acknowledged.
     - `commit_sent` is the highest commit index that was sent to the peer.
@@ -88,6 +129,7 @@ class Progress:
         "nonce",
         "paused",
         "reading_disk",
+        "report",
         "round_acked",
         "round_trip",
         "stall_ticks",
@@ -109,6 +151,7 @@ class Progress:
         self.last_contact_at = now
         self.stall_ticks = self.sync_ticks = 0
         self.round_trip = RoundTrip(round_trip)
+        self.report = StateReport()
         self.round_acked = 0
         self.commit_sent = 0
         self.inflight_bytes = 0
@@ -253,4 +296,5 @@ class Progress:
             ticks_since_contact=now - self.last_contact_at,
             is_responsive=self.is_responsive(now, timing),
             caught_up=self.keeps_up(last, now, timing),
+            has_state=self.report.is_intact,
         )

@@ -92,6 +92,8 @@ class Restored(msgspec.Struct, frozen=True):
     - `joined` is True if the data directory has ever held a durable entry or snapshot.
     - `stale_from` is the index from which the WAL conflicts with the snapshot and must be
       truncated, or None.
+    - `has_state` is False if the state is damaged or was discarded. `applied` is then the index
+      that it had, and the WAL has every later entry.
     """
 
     hard_state: HardState = HardState()
@@ -104,6 +106,7 @@ class Restored(msgspec.Struct, frozen=True):
     applied: Index = Index(0)
     joined: bool = False
     stale_from: Index | None = None
+    has_state: bool = True
 
 
 def _restored_commit(restored: Restored) -> Index:
@@ -138,6 +141,12 @@ class State:
     - `yielded_in_term` is the last term in which this member yielded to another pre-candidate.
     - `timing` holds the measured sync and round-trip times, and derives the timeouts from them.
     - `installing` is the snapshot that is being installed, if any.
+    - `awaits_sync` is True while that installation cannot begin, because its entry is not durable.
+    - `has_state` is False while the member needs a snapshot before it can apply entries or lead.
+    - `blocks_election` is True if it has no state and no leader, and has refused a pre-vote because
+      its own log is newer.
+    - `discard_request` identifies its pending request to delete its state, or is 0.
+    - `log_needed_after` is the index after which some member may need the log. It is 0 at startup.
     - `reads` holds the reads that wait for a read index.
 
     On the leader only:
@@ -162,7 +171,8 @@ class State:
         "reads_ready", "send_snapshot", "read_log", "changes", "install_snapshot",
         "proposal_dropped", "_new_entries", "_truncate_from", "_reported_role",
         "_configuration_changed", "joined_before_start", "acknowledged", "leader_commit",
-        "majority_applied", "reached_at",
+        "majority_applied", "reached_at", "awaits_sync", "has_state", "blocks_election",
+        "discard_request", "discard_state", "log_needed_after",
     )  # fmt: skip
 
     def __init__(
@@ -176,7 +186,7 @@ class State:
         commit = _restored_commit(restored)
         self.log = RaftLog(restored.base, restored.entries, commit=commit)
         self.log.emitted = self.applied = restored.applied
-        self.leader_commit = self.majority_applied = Index(0)
+        self.leader_commit = self.majority_applied = self.log_needed_after = Index(0)
         self.membership = Membership(restored.configuration_id, restored.configuration)
         later = (*restored.configurations, *restored.entries)
         self._append_configurations([e for e in later if e.index > restored.configuration_at])
@@ -191,13 +201,13 @@ class State:
         self.yielded_in_term: Term | None = None
         self.timing = Timing(config.election_ticks)
         self.installing: SnapshotMeta | None = None
+        self.has_state, self.discard_request = restored.has_state, 0
+        self.awaits_sync = self.blocks_election = False
         self.reads = ReadQueue()
 
         # Leader state.
         self.peers: dict[MemberId, Progress] = {}
-        self.term_start_index = 0
-        self.heartbeat_at = 0
-        self.uncommitted_bytes = 0
+        self.term_start_index = self.heartbeat_at = self.uncommitted_bytes = 0
         self.transfer_to = NO_MEMBER
         self.transfer_until = 0
         self.change_token: int | None = None
@@ -220,7 +230,7 @@ class State:
         self._request_replay()
         self.changes: list[ChangeResult] = []
         self.install_snapshot: SnapshotMeta | None = None
-        self.proposal_dropped = False
+        self.proposal_dropped = self.discard_state = False
         self._new_entries: list[Entry] = []
         self._truncate_from: Index | None = restored.stale_from
         self._reported_role: tuple[Role, Term, MemberId] | None = None
@@ -245,6 +255,10 @@ class State:
     def own_term_committed(self) -> bool:
         """True if the leader has committed an entry of its term, and with it all earlier ones."""
         return self.log.commit >= self.term_start_index
+
+    @property
+    def may_apply(self) -> bool:
+        return self.has_state and self.installing is None
 
     def lease_holds(self) -> bool:
         """Return True on the leader, or if the leader was in contact within the contact timeout.
@@ -302,7 +316,7 @@ class State:
         if self.leader != leader:
             self.drop_reads()
         if leader != NO_MEMBER:
-            self.timing.is_electing = False
+            self.timing.is_electing = self.blocks_election = False
         self.leader = leader
         self.role = self.passive_role()
         self.votes = {}
@@ -380,9 +394,15 @@ class State:
         self.joined = True
         self.membership_changed()
 
+    def resume_after_snapshot(self, index: Index) -> None:
+        """Keep the log, and apply its entries after the installed snapshot at `index`."""
+        self.log.resume_after(index)
+        self.applied = index
+        self._request_replay()
+
     def replay(self, read: LogRead) -> None:
         """Pass entries from the WAL to the state machine, unless a snapshot superseded them."""
-        if self.installing is None and self.log.needs_replay and read.after == self.log.emitted:
+        if self.may_apply and self.log.needs_replay and read.after == self.log.emitted:
             assert read.entries, "an entry that recovery found is missing from the WAL"
             self.log.replay(read.entries)
             self.set_apply_paused(paused=self.log.is_paused)
@@ -396,7 +416,7 @@ class State:
     def _request_replay(self, after: Index | None = None) -> None:
         """Request the next WAL entries if the state machine is behind the in-memory log."""
         after = self.log.emitted if after is None else after
-        if after < self.log.base.index:
+        if after < self.log.base.index and self.has_state:
             self.read_log.append(ReadLog(self.me, after))
 
     # ------------------------------------------------------------ the end of a step
@@ -404,7 +424,7 @@ class State:
     def take_update(self) -> Update:
         """Return the effects of the current step and empty the outbox."""
         write = self._take_write()
-        ready = () if self.installing is not None else self.log.take_ready()
+        ready = self.log.take_ready() if self.has_state and self.installing is None else ()
         role = (self.role, self.term, self.leader)
         if role == self._reported_role:
             if not (
@@ -430,6 +450,7 @@ class State:
             or self._configuration_changed
             or self.changes
             or self.proposal_dropped
+            or self.discard_state
         )
 
     def _make_update(
@@ -452,14 +473,12 @@ class State:
             configuration=self.membership.latest if changed else None,
             changes=tuple(self.changes),
             proposal_dropped=self.proposal_dropped,
+            discard_state=self.discard_state,
         )
         self.messages, self.messages_synced, self.reads_ready = [], [], []
         self.send_snapshot, self.read_log, self.changes = [], [], []
-        self.install_snapshot, self.proposal_dropped, self._configuration_changed = (
-            None,
-            False,
-            False,
-        )
+        self.install_snapshot = None
+        self.proposal_dropped = self.discard_state = self._configuration_changed = False
         self.blocks.clear()
         return update
 

@@ -13,6 +13,7 @@ from faunadb.raft.entries import MemberId
 from faunadb.raft.events import (
     ChangeOp,
     ChangeRequested,
+    DiscardRequested,
     DiskState,
     PeerLost,
     Proposed,
@@ -27,9 +28,9 @@ MEMBERS_MAX = 7
 
 
 class Chaos:
-    """One random run, fully determined by its seed."""
+    """One random run, fully determined by its seed. With `repairs`, members lose their states."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, repairs: bool = False) -> None:
         self.rng = random.Random(seed)
         self.cluster = Cluster.with_voters(self.rng.choice([1, 2, 3, 3, 3, 4, 5]))
         self.cluster.serialize_messages = seed % 4 == 0
@@ -62,6 +63,8 @@ class Chaos:
             (self.peer_lost, 0.1),
             (self.disk_state, 0.1),
         ]
+        if repairs:
+            self.actions += [(self.request_discard, 1.5), (self.damage, 0.3 * (seed % 2))]
 
     def run(self, steps: int) -> None:
         """Perform `steps` random actions, then stop the faults and check that the cluster
@@ -176,7 +179,7 @@ class Chaos:
 
     def take_snapshot(self) -> None:
         member = self._random_member()
-        if member is None or member.install is not None:
+        if member is None or member.install is not None or not member.disk.has_state:
             return
         newest = member.disk.snapshot.id.index if member.disk.snapshot else 0
         if member.applied_through > newest:
@@ -189,6 +192,19 @@ class Chaos:
         installing = self._random_member()
         if installing is not None and installing.install is not None:
             self.cluster.install(installing.id)
+
+    def request_discard(self) -> None:
+        if member := self._random_member():
+            self.token += 1
+            request = self.rng.choice([0, self.token, self.token])
+            self.cluster.step(member.id, DiscardRequested(request))
+
+    def damage(self) -> None:
+        """Damage a follower, if the leader and all other members have their states."""
+        member, leader = self._random_member(), self._leader()
+        states = [other.disk.has_state for other in self.cluster.members.values()]
+        if member and leader and member is not leader and member.core.joined and all(states):
+            self.cluster.damage(member.id)
 
     def evict(self) -> None:
         if member := self._random_member():
@@ -230,6 +246,7 @@ class Chaos:
             if not member.up:
                 cluster.restart(member.id)
             cluster.step(member.id, DiskState(0))
+            cluster.step(member.id, DiscardRequested(0))
             cluster.read_logs(member.id)
         for _ in range(40 * cluster.config.election_ticks):
             for member in cluster.members.values():
@@ -237,6 +254,9 @@ class Chaos:
             self.finish_snapshots()
             cluster.run_until_idle()
             self._check_reads()
+        if self._leader() is None and cluster.damaged:
+            assert any(member.core.storage.blocks_election for member in cluster.members.values())
+            return
         leader = self._sole_leader()
         cluster.step(leader.id, Proposed([b"the end"]))
         cluster.run_until_idle()

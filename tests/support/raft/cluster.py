@@ -79,6 +79,7 @@ class Disk:
         self.hard_state = HardState()
         self.entries: list[Entry] = []  # consecutive, from any index
         self.snapshot: SnapshotMeta | None = None
+        self.has_state = True  # If not, `snapshot` only describes the state that was lost.
         self.pending: deque[tuple[Write, list[Outgoing]]] = deque()
 
     def write(self, write: Write) -> None:
@@ -171,6 +172,7 @@ class Member:
             self.disk.load_entries(self.loaded_count),
             applied=self.applied_through,
             joined=False,
+            has_state=self.disk.has_state,
         )
         return Core(self.config, self.id, self.nonce, restored)
 
@@ -218,6 +220,8 @@ class Cluster:
         self.leaders: dict[int, int] = {}  # term -> leader
         self.votes: dict[tuple[int, int], int] = {}  # (term, voter) -> candidate
         self.applied_entries: dict[int, bytes] = {}  # index -> entry applied by any member
+        self.discards: list[int] = []  # members that deleted their state with permission
+        self.damaged = False  # whether `damage` was ever called
         self.manual_sync: set[int] = set()  # members that `run_until_idle` does not sync
         self.auto_read_logs = True  # serve log read requests after every step
         self.serialize_messages = False  # encode and decode every message
@@ -296,12 +300,17 @@ class Cluster:
             node.roles.append(update.role)
         if update.install_snapshot is not None:
             node.install = update.install_snapshot
+        if update.discard_state:
+            self.discards.append(node.id)
+            self._check_discard(node)
+            node.disk.has_state = False
         for entry in update.committed:
             self._apply(node, entry)
         if update.committed:
             self.step(node.id, Applied(node.applied_through))
 
     def _apply(self, node: Member, entry: Entry) -> None:
+        assert node.disk.has_state, "entry applied without a state"
         assert node.applied_through + 1 == entry.index, "entry applied out of order"
         assert node.disk.holds(entry.index), "entry applied before it was durable (safety rule 15)"
         raw = self.applied_entries.setdefault(entry.index, entry.raw)
@@ -397,6 +406,12 @@ class Cluster:
     def restart(self, member: int) -> None:
         self.members[member].restart()
 
+    def damage(self, member: int) -> None:
+        """Restart a member without its state."""
+        self.crash(member)
+        self.members[member].disk.has_state, self.damaged = False, True
+        self.restart(member)
+
     def elect(self, member: int) -> None:
         """Make `member` the leader by ticking only that member."""
         for _ in range(3 * self.config.election_ticks):
@@ -427,7 +442,9 @@ class Cluster:
         meta = node.install
         assert meta is not None
         node.install = None
-        node.disk.snapshot = meta
+        if meta.id.index <= node.core.commit:
+            assert node.disk.holds(meta.id.index), "the kept log does not reach the snapshot"
+        node.disk.snapshot, node.disk.has_state = meta, True
         node.applied_through = meta.id.index
         node.configuration = (meta.configuration_id, meta.configuration)
         self.step(member, SnapshotPersisted(meta))
@@ -437,20 +454,22 @@ class Cluster:
         node = self.members[member]
         meta = self.snapshot_meta(member)
         node.disk.snapshot = meta
-        through = Index(max(0, meta.id.index - keep_count))
+        through = Index(max(0, meta.id.index - keep_count) if node.core.storage.may_compact else 0)
         node.disk.compact(through)
         self.step(member, EvictionAllowed(through))
 
     def evict(self, member: int, *, keep_count: int = 0) -> None:
         """Evict all but `keep_count` applied entries from memory. They stay on disk."""
         node = self.members[member]
-        self.step(member, EvictionAllowed(Index(max(0, node.applied_through - keep_count))))
+        through = node.applied_through if node.disk.has_state else node.core.last.index
+        self.step(member, EvictionAllowed(Index(max(0, through - keep_count))))
 
     def send_snapshot(self, member: int, *, ok: bool = True) -> None:
         """Run the leader's oldest requested snapshot transfer, which succeeds if `ok` is true."""
         node = self.members[member]
         request = node.snapshot_requests.pop(0)
         target = self.members.get(request.to)
+        ok = ok and node.disk.has_state and node.applied_through >= max(1, request.index_min)
         if ok and target is not None and target.up:
             if node.disk.snapshot is None or node.disk.snapshot.id.index < request.index_min:
                 self.take_snapshot(member)
@@ -487,6 +506,13 @@ class Cluster:
         if core.role is Role.LEADER:
             assert self.leaders.setdefault(core.term, node.id) == node.id, "two leaders in one term"
             self._check_complete(core)
+
+    def _check_discard(self, node: Member) -> None:
+        """Assert that permissions alone never leave the voters without a majority of states."""
+        voters = [voter.id for voter in node.core.configuration.value.voters]
+        if not self.damaged and node.core.configuration.id.index == 1:
+            intact = [v for v in voters if v != node.id and self.members[v].disk.has_state]
+            assert 2 * len(intact) > len(voters), "a state was deleted that a majority needs"
 
     def _check_quorum(self, core: Core) -> None:
         """Assert that a quorum has synced the entry at the leader's commit index."""

@@ -20,6 +20,12 @@ def test_random_faults(seed: int) -> None:
     Chaos(seed).run(STEPS)
 
 
+@pytest.mark.parametrize("seed", range(FIRST, FIRST + max(1, COUNT // 2)))
+def test_random_faults_with_lost_states(seed: int) -> None:
+    """Every state is repaired, or a member reports that it blocks the election."""
+    Chaos(seed, repairs=True).run(STEPS)
+
+
 def test_same_seed_reproduces_run() -> None:
     runs = [Chaos(3), Chaos(3)]
     for run in runs:
