@@ -18,7 +18,6 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import create_identity
@@ -55,7 +54,6 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         files,
         LmdbEngines(files.root),
         None,
-        boot=current_boot(None),
         describe=describe,
         random_bytes=os.urandom,
         pause=lambda: time.sleep(0.002),

@@ -25,13 +25,17 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from faunadb.disk.checkpoint import Checkpoint, read_checkpoint, write_checkpoint
+from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
+from faunadb.disk.state_dirs import state_path
 from faunadb.model.schema import ROOT, CollectionDefinition
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 from faunadb.store.schema import SchemaCache
+from support.disk.edit import edited_state
 
 if TYPE_CHECKING:
     from support.process.cluster import Cluster
@@ -44,13 +48,12 @@ def preload(members: "Cluster", numbers: range, text: str) -> None:
     for member in members.members:
         member.signal(signal.SIGTERM)
     assert not any(member.exit_code() for member in members.members)
-    states = [state for member in members.members for state in member.data_dir.glob("state-*")]
     # Use the state that is furthest behind, because every member's log can replay from there.
-    first, *others = sorted(states, key=_applied)
-    with _open_engine(first) as engine:
+    first, *others = sorted((member.data_dir for member in members.members), key=_applied)
+    with edited_state(first) as engine:
         _write_documents(engine, numbers, lambda _: text)
     for other in others:
-        shutil.copyfile(first / DATA_NAME, other / DATA_NAME)
+        _copy_state(first, other)
     os.sync()
     for member in members.members:
         member.start()
@@ -61,13 +64,23 @@ def distinct_text(number: int) -> str:
     return hashlib.shake_128(number.to_bytes(8)).hexdigest(512)
 
 
-def _open_engine(state: Path) -> "closing[LmdbEngine]":
-    return closing(LmdbEngine(state.parent, state.name))
+def _checkpoint(data_dir: Path) -> Checkpoint:
+    with closing(DirectoryFiles(data_dir)) as files:
+        return read_checkpoint(files)
 
 
-def _applied(state: Path) -> int:
-    with _open_engine(state) as engine, engine.read() as reader:
-        return read_metadata(reader).applied[1]
+def _applied(data_dir: Path) -> int:
+    return _checkpoint(data_dir).description.applied.index
+
+
+def _copy_state(source: Path, target: Path) -> None:
+    copied, own = _checkpoint(source), _checkpoint(target)
+    shutil.copyfile(
+        source / state_path(copied.state) / DATA_NAME, target / state_path(own.state) / DATA_NAME
+    )
+    with closing(DirectoryFiles(target)) as files:
+        checkpoint = msgspec.structs.replace(copied, state=own.state, log_end=own.log_end)
+        write_checkpoint(files, checkpoint)
 
 
 def _write_documents(engine: LmdbEngine, numbers: range, text: Callable[[int], str]) -> None:
@@ -110,5 +123,5 @@ def _batches(
 
 
 if __name__ == "__main__":
-    with _open_engine(Path(sys.argv[1])) as opened:
+    with edited_state(Path(sys.argv[1]).parent) as opened:
         _write_documents(opened, range(2, int(sys.argv[2]) + 1), distinct_text)

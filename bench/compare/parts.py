@@ -247,8 +247,11 @@ def _preload(member: MemberProcess, checkout: Path, count: int) -> None:
     member.signal(signal.SIGTERM)
     assert member.exit_code() == 0
     (state,) = member.data_dir.glob("state-*")
-    command = [*DIE_WITH_PARENT, sys.executable, "-P", preload.__file__, str(state), str(count)]
-    subprocess.run(command, env=os.environ | systems.environment_of(checkout), check=True)
+    script = checkout / "bench/preload.py"  # which knows that checkout's data directory
+    command = [*DIE_WITH_PARENT, sys.executable, "-P", str(script), str(state), str(count)]
+    environment = os.environ | systems.environment_of(checkout)
+    environment["PYTHONPATH"] += f"{os.pathsep}{checkout / 'tests'}"
+    subprocess.run(command, env=environment, check=True)
     member.start()
 
 

@@ -181,7 +181,7 @@ class Recovered(msgspec.Struct, frozen=True):
     """The result of startup recovery, which has already been fsynced again (safety rule 14)."""
 
     hard_state: HardState
-    snapshot: SnapshotMeta | None  # the snapshot on which the state is based
+    snapshot: SnapshotMeta | None  # the position of the state, or None if it is empty
     entries: tuple[Entry, ...]  # the retained log; the oldest entries may lack their payloads
     joined: bool  # an append or a snapshot has been accepted and fsynced (safety rule 23)
     state_applied: EntryId  # the last entry that the storage engine had applied when it was opened

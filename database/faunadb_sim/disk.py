@@ -22,13 +22,12 @@ from typing import Self
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
-from faunadb.disk.ports import DATA_NAME, Describe, Description, Usage
+from faunadb.disk.ports import DATA_NAME, Describe, Description, StateImage, Usage
 from faunadb.errors import Corrupt
 
 SECTOR_BYTES = 512
+COMMIT_BYTES = 4096  # the pages that a commit writes besides its pairs
 DISK_BYTES = 1 << 40
-GARBAGE_PROBABILITY = 0.5  # that a power loss corrupts a state with unsynced writes
 Names = list[str]
 
 
@@ -176,7 +175,6 @@ class SimDisk:
         self.rng, self.odds, self.plan = rng, odds, plan
         self.capacity_bytes = capacity_bytes
         self.operations = 0
-        self.boots = 1
         self._names: dict[str, _Inode | None] = {}  # directories map to `_DIRECTORY`
         self._durable: dict[str, _Inode | None] = {}
         self._directories: set[str] = {""}
@@ -267,11 +265,6 @@ class SimDisk:
 
     # ------------------------------------------------------------ faults and inspection
 
-    @property
-    def boot(self) -> Boot:
-        """The machine's current boot ID, which changes with each power loss."""
-        return Boot(f"boot-{self.boots}", "pod")
-
     def step(self, operation: str, path: str) -> None:
         """Count an operation and let the fault plan fail it."""
         self.operations += 1
@@ -289,7 +282,6 @@ class SimDisk:
     def lose_power(self) -> None:
         """Simulate a power loss: discard a random part of the unsynced changes."""
         self.plan = None
-        self.boots += 1
         for change in self._changes:
             if self.rng.random() < self.odds.name_survives:
                 self._durable.update(change.names)
@@ -301,7 +293,7 @@ class SimDisk:
             inode.lose_power(self.rng, self.odds)
         self.states = {path: s for path, s in self.states.items() if path in self._directories}
         for state in self.states.values():
-            state.lose_power(self.rng)
+            state.lose_power()
 
     def flip_bit(self, path: str, offset: int, bit: int = 0) -> None:
         """Corrupt one bit in both the cached and the durable contents of a file."""
@@ -396,22 +388,51 @@ class _Pairs(msgspec.Struct):
 
 
 class SimState:
-    """The stored data of an engine: its committed pairs, and those at the last forced sync."""
+    """The stored data of an engine: its committed pairs, and the versions that it can revert to.
+
+    This is the worst case of LMDB. A commit destroys every version that is not pinned, and a power
+    loss destroys every version that is not synced.
+    """
 
     def __init__(self, pairs: _Pairs) -> None:
         self.pairs = pairs
-        self.synced: _Pairs | None = None
+        self.version = 0  # the number of commits
+        self.intact: dict[int, _Pairs] = {}  # by version
+        self.synced: set[int] = set()
+        self.pins: list[int] = []
+        self.has_lost_pages = False  # a sync has failed, so later ones prove nothing
         self.is_garbage = False
         self.file_bytes = 0  # like LMDB's file, it never shrinks
 
-    def lose_power(self, rng: Random) -> None:
-        """Revert to the last forced sync, or become garbage that must not be opened."""
-        if self.synced is None or (
-            self.pairs != self.synced and rng.random() < GARBAGE_PROBABILITY
-        ):
-            self.is_garbage = True
-        else:
-            self.pairs = self.synced.copy()
+    def keep_only(self, versions: Iterable[int]) -> None:
+        self.intact = {each: self.intact[each] for each in versions if each in self.intact}
+        self.synced &= self.intact.keys()
+
+    def lose_power(self) -> None:
+        self.keep_only(self.synced)
+        self.is_garbage = True
+
+    def revert(self, version: int) -> None:
+        self.keep_only([each for each in self.intact if each <= version])
+        self.pairs, self.version, self.pins = self.intact[version].copy(), version, []
+        self.is_garbage = self.has_lost_pages = False
+
+
+class SimPin:
+    """A reader that keeps the current version of `state` intact."""
+
+    def __init__(self, engine: "SimEngine", state: SimState) -> None:
+        self._engine, self._state, self._version = engine, state, state.version
+        self._pairs = state.intact[state.version] = engine.begin_read()
+        state.pins.append(state.version)
+        self.image = StateImage(head=b"%d" % state.version)
+
+    def is_held(self) -> bool:
+        return self._version in self._state.pins
+
+    def release(self) -> None:
+        self._state.pins.remove(self._version)
+        self._engine.end_read(self._pairs)
 
 
 class SimReader:
@@ -489,7 +510,7 @@ class SimEngine:
         self._disk, self._path, self._state = disk, path, state
         self._readers: dict[int, int] = {}  # number of open readers, by the ID of their map
         self._writing = False
-        self._written = 0
+        self._written = self._commits = 0
 
     def read(self) -> SimReader:
         return SimReader(self)
@@ -498,8 +519,17 @@ class SimEngine:
         return SimWriter(self)
 
     def force_sync(self) -> None:
-        self._disk.step("force_sync", self._path)
-        self._state.synced = self._state.pairs.copy()
+        state = self._state
+        try:
+            self._disk.step("force_sync", self._path)
+        except OSError:
+            state.has_lost_pages = True
+            raise
+        if not state.has_lost_pages:
+            state.synced.update(state.intact)
+
+    def pin(self) -> SimPin:
+        return SimPin(self, self._state)
 
     def data_bytes(self) -> int:
         return self.usage().file_bytes
@@ -512,6 +542,9 @@ class SimEngine:
 
     def written_bytes(self) -> int:
         return self._written
+
+    def page_bytes(self) -> int:
+        return self._written + self._commits * COMMIT_BYTES
 
     def reader_check(self) -> int:
         """Return 0: there are no readers in other processes."""
@@ -542,6 +575,8 @@ class SimEngine:
     def begin_write(self) -> _Pairs:
         assert not self._writing, "one writer at a time"
         self._writing = True
+        self._state.keep_only(self._state.pins)
+        self._state.version += 1
         if id(self._state.pairs) in self._readers:
             self._state.pairs = self._state.pairs.copy()
         return self._state.pairs
@@ -549,6 +584,7 @@ class SimEngine:
     def end_write(self, byte_count: int) -> None:
         self._writing = False
         self._written += byte_count
+        self._commits += 1
 
 
 class SimEngines:
@@ -563,6 +599,14 @@ class SimEngines:
             state = self._disk.states[path] = SimState(self._load(path))
         assert not state.is_garbage, f"{path} was not synced and must not be opened"
         return SimEngine(self._disk, path, state)
+
+    def revert(self, path: str, image: StateImage) -> bool:
+        self._disk.step("revert", path)
+        state, version = self._disk.states.get(path), int(image.head)
+        assert state is not None, f"{path} was deleted and must not be opened"
+        assert version in state.intact, f"{path} has lost its checkpoint and must not be opened"
+        state.revert(version)
+        return True
 
     def describe(self, path: str, describe: Describe) -> Description:
         with SimEngine(self._disk, path, SimState(self._load(path))).read() as reader:

@@ -75,7 +75,7 @@ CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
-SYNC_EVERY_US = 3 * US_PER_S
+CHECKPOINT_EVERY_US = 3 * US_PER_S
 
 
 class Incarnation(NamedTuple):
@@ -128,6 +128,7 @@ class Process:
         scheduler, member_id = host.scheduler, host.id
         self.directory = directory
         self._host = host
+        directory.checkpoints.run = self._run_checkpoint
         self.knows_time = host.saved_time() is not None
         process = scheduler.rng.randbytes(16)
         self.state = self._open_state(process)
@@ -211,6 +212,18 @@ class Process:
             host.checker.check_time(host.id, leader.time_us - EPOCH_US - now_us)
         self._ticker.catch_up(now_us / US_PER_S)
 
+    def _run_checkpoint(self, work: Callable[[], None], done: Callable[[], None]) -> None:
+        """Play the checkpoint thread. Commits continue before and after its work."""
+        host = self._host
+
+        def store() -> None:
+            work()
+            host.scheduler.coverage["checkpoint taken"] += 1
+            host.scheduler.coverage["commits waited for a checkpoint"] += self.state.is_flushing
+            host.later(host.sync_us(), "checkpoint done", partial(host.act, done))
+
+        host.later(host.sync_us() + host.sync_us(), "checkpoint", store)
+
     def _open_state(self, process: bytes) -> ObservedState:
         host = self._host
         state = ObservedState(
@@ -218,6 +231,7 @@ class Process:
             host.clock,
             process,
             supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
+            is_disk_behind=self.directory.checkpoints.is_behind,
         )
         state.on_apply = partial(host.checker.applied, host.id)
         state.on_flush = partial(host.checker.state_at, host.id)
@@ -442,7 +456,7 @@ class Host:
         self._version = version
         self.scheduler.record(f"m{self.id} starts")
         self.process.set_timer()
-        self.later(self.scheduler.uniform_us(0, SYNC_EVERY_US), "state sync", self._sync_state)
+        self._checkpoint_later()
 
     def _open(self) -> DataDirectory:
         directory = self._open_as(ExpectedIdentity(CLUSTER, self.id, self.incarnation.number))
@@ -454,7 +468,6 @@ class Host:
             self.disk,
             SimEngines(self.disk),
             expected,
-            boot=self.disk.boot,
             describe=describe,
             random_bytes=self.scheduler.rng.randbytes,
             pause=lambda: None,
@@ -487,7 +500,7 @@ class Host:
         return time.after(self.clock.uptime_us() - uptime_us)
 
     def stop_cleanly(self) -> None:
-        """Sync everything, write the clean shutdown marker and end the process."""
+        """Sync the log, take the last checkpoint and end the process."""
         if self.process is not None:
             self._guarded(self._close)
             if self.process is not None:
@@ -621,15 +634,15 @@ class Host:
         latency_us = self.scheduler.uniform_us(typical_us / 2, typical_us * 2) * (20 if slow else 1)
         return max(latency_us + self.extra_sync_us, self.stalled_until_us - self.scheduler.now_us)
 
-    def _sync_state(self) -> None:
-        """Sync the state periodically and invalidate it on an error, as the flusher does."""
-        assert self.process is not None
-        try:
-            self.process.directory.engine.force_sync()
-        except OSError:
-            self.process.directory.invalidate_state()
-            raise
-        self.later(SYNC_EVERY_US, "state sync", self._sync_state)
+    def _checkpoint_later(self) -> None:
+        """Play the timer of the server's `CheckpointThread`."""
+
+        def wake() -> None:
+            assert self.process is not None
+            self.act(self.process.directory.checkpoints.request_if_changed)
+            self._checkpoint_later()
+
+        self.later(self.scheduler.uniform_us(0, CHECKPOINT_EVERY_US), "checkpoint timer", wake)
 
     def _is_log_on_disk(self) -> bool:
         assert self.process is not None

@@ -152,10 +152,14 @@ class SimSnapshots:
         if step is Pause.SWITCHED:
             self._scheduler.record(f"m{self._own} compacted its state")
             self._scheduler.coverage["state compacted"] += 1
-            self._thread.submit("compaction old", US_PER_MS + delay_us, self._policy.remove_old)
+            self._remove_old_state()
         elif step is not Pause.YIELD:
             self._thread.submit("compaction I/O", delay_us, step)
         self._thread.submit("compaction step", delay_us, resume)
+
+    def _remove_old_state(self) -> None:
+        remove = partial(self._thread.submit, "old state", US_PER_MS, self._policy.remove_old)
+        self._directory.checkpoints.request(remove)
 
     # ------------------------------------------------------------ taking
 
@@ -193,7 +197,7 @@ class SimSnapshots:
             self._scheduler.record(f"m{self._own} installs a snapshot")
             self._act(partial(self._policy.swap_state, token, built, self._swapped))
             self._policy.end_install(token)
-            self._thread.submit("snapshot old", US_PER_MS, self._policy.remove_old)
+            self._remove_old_state()
 
         self._thread.submit("snapshot build", self._scheduler.uniform_us(0, 100 * US_PER_MS), build)
 

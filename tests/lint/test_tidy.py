@@ -29,7 +29,6 @@ LARGE_CLASSES = {
 }
 LARGE_FOLDERS = {
     "database/faunadb/backup": 19,
-    "database/faunadb/disk": 17,
     "database/faunadb/fql/runtime": 20,
     "database/faunadb/fql/typecheck": 17,
     "database/faunadb_sim": 20,

@@ -1,6 +1,5 @@
 """`faunadb serve` and its query workers. `faunadb dev` shares some of the options."""
 
-import os
 import uuid
 from dataclasses import fields
 from pathlib import Path
@@ -318,7 +317,6 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         peer_listen=options["peer_listen"],
         tls_dir=options["tls_dir"],
         client_tls_dir=options["client_tls_dir"],
-        pod_uid=os.environ.get("POD_UID"),
         log_format=options["log_format"],
         log_level=options["log_level"],
         tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),

@@ -1,16 +1,17 @@
-"""The CRASHED file, which records that a process was killed by a fatal signal.
+"""The CRASHED file, which records that a process found damage or was killed by a fatal signal.
 
 LMDB memory-maps its file, so a corrupt page raises a signal rather than an exception: SIGBUS beyond
 a truncated end, SIGABRT from an assertion, or SIGSEGV. Without a record, the member would crash
 again after every restart. `faulthandler` writes a traceback to CRASHED on these signals. If
-recovery finds the file non-empty, it rebuilds the state regardless of the state's marker files. The
-durability of the log does not depend on this file.
+recovery finds the file non-empty, it rebuilds the state. The durability of the log does not depend
+on this file.
 
 Note: SIGKILL and power loss leave CRASHED empty. This is intended, because they are no evidence of
 corruption.
 """
 
 import faulthandler
+from contextlib import closing, suppress
 from pathlib import Path
 
 from faunadb.disk.marker_files import write_synced
@@ -27,8 +28,19 @@ def enable_crash_marker(root: Path) -> None:
     faulthandler.enable((root / CRASHED).open("ab"))
 
 
+def record_damage(files: Files) -> None:
+    """Make the marker non-empty, in a way that needs no free space.
+
+    Errors are ignored, because this is called on a failing disk just before the process exits.
+    """
+    with suppress(OSError), closing(files.open(CRASHED, create=True)) as file:
+        file.truncate(file.size() + 1)
+        file.fdatasync()
+        files.fsync_directory("")
+
+
 def has_crashed(files: Files) -> bool:
-    """Return whether an earlier process was killed by a fatal signal."""
+    """Return whether an earlier process found damage or was killed by a fatal signal."""
     if CRASHED not in files.list(""):
         return False
     file = files.open(CRASHED)
@@ -39,5 +51,5 @@ def has_crashed(files: Files) -> bool:
 
 
 def clear_crash_marker(files: Files) -> None:
-    """Empty the marker. Call this only after the suspect state has been invalidated."""
+    """Empty the marker. Call this only after the suspect state has been replaced."""
     write_synced(files, CRASHED, b"")

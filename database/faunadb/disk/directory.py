@@ -3,9 +3,10 @@
     IDENTITY              cluster, member and incarnation           identity.py
     LOCK                  excludes other processes                  files.py
     CRASHED               records a fatal signal                    crash_marker.py
+    CHECKPOINT            the durable version of the state          checkpoint.py
     CLOCK                 cluster time during this boot             server/time_keeper.py
     wal/                  write-ahead log                           wal/
-    state-{n}/            LMDB state and its marker files           state_dirs.py
+    state-{n}/            LMDB state                                state_dirs.py
     snap-{index}-{term}/  snapshots                                 snapshots.py
 
 "Safety rule" refers to docs/internals/safety.md.
@@ -19,7 +20,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
+from faunadb.disk.checkpoint import NAME as CHECKPOINT
+from faunadb.disk.checkpoint import Checkpointer
+from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.live_state import LiveState
@@ -27,7 +30,7 @@ from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
 from faunadb.disk.recovery import RecoveryResult, recover
 from faunadb.disk.snapshots import Snapshots
 from faunadb.disk.state_dirs import StateDirs
-from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits, WalPosition
+from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import EntryId, MemberId
@@ -54,16 +57,16 @@ class DataDirectory:
     Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
     """
 
-    def __init__(self, identity: Identity, result: RecoveryResult) -> None:
-        self.identity = identity
+    def __init__(self, files: Files, identity: Identity, result: RecoveryResult) -> None:
+        self._files, self.identity = files, identity
         self.recovered: Recovered = result.recovered
         self.wal: Wal = result.wal
-        self.state = LiveState(result.engine)
+        self.state: LiveState = result.state
+        self.checkpoints: Checkpointer = result.checkpoints
         self.snapshots: Snapshots = result.snapshots
         self.notes = result.notes
         self._states: StateDirs = result.states
-        self._state_number = result.state_number
-        self._replaced: list[Engine] = []
+        self._replaced: list[BuiltState] = []
 
     @property
     def engine(self) -> Engine:
@@ -71,7 +74,7 @@ class DataDirectory:
         return self.state.engine
 
     def create_state(self) -> BuiltState:
-        """Create an empty state. A restart ignores it until `trust_state`. Raises OSError."""
+        """Create an empty state. A restart deletes it unless it has a checkpoint."""
         number, _ = self._states.prepare()
         try:
             return BuiltState(number, self._states.open(number))
@@ -79,67 +82,62 @@ class DataDirectory:
             self._states.remove(lambda other: other == number)
             raise
 
-    def trust_state(self, number: int) -> None:
-        """Let a restart use the state `number`, which must be complete. Raises OSError."""
-        self._states.mark_valid(number)
-
     def discard_state(self, built: BuiltState) -> None:
         """Close and delete a state that was never used."""
         built.engine.close()
-        self._states.invalidate(built.number)
         self._states.remove(lambda other: other == built.number)
 
     def build_state(self, id_: EntryId) -> BuiltState:
         """Build a new state by copying the snapshot at `id_`.
 
-        The WAL must already record the snapshot's installation. This may run on any thread. Once it
-        returns, a restart uses the new state. Raises `Corrupt` or OSError.
+        The WAL must already record the snapshot's installation. This may run on any thread.
+        Raises `Corrupt` or OSError.
         """
         snapshot = next((retained for retained in self.snapshots.all() if retained.id == id_), None)
         if snapshot is None:
             raise Corrupt("snapshot", f"the snapshot at {id_.index} no longer exists")
         number, path = self._states.prepare()
         self.snapshots.copy(snapshot, f"{path}/{DATA_NAME}")
-        self._states.mark_valid(number)
         return BuiltState(number, self._states.open(number))
 
     def swap_state(self, built: BuiltState) -> LiveState:
-        """Switch `state` to `built` and return it. Open readers continue on the old engine."""
-        self._replaced.append(self.engine)
-        self._state_number = built.number
-        self.state.switch_to(built.engine)
+        """Switch `state` to `built` and return it. Open readers continue on the old engine.
+
+        A restart uses the old state until the next checkpoint, which the caller should request.
+        """
+        self._replaced.append(BuiltState(self.state.number, self.engine))
+        self.state.switch_to(built.engine, built.number)
         return self.state
 
     def remove_old(self) -> None:
-        """Close and delete replaced states and surplus snapshots.
+        """Close and delete the states before that of the checkpoint, and surplus snapshots.
 
         They must have no readers left. This may run on any thread.
         """
-        while self._replaced:
-            self._replaced.pop().close()
-        self._states.remove(lambda other: other < self._state_number)
+        current = self.checkpoints.durable.state
+        while self._replaced and self._replaced[0].number < current:
+            self._replaced.pop(0).engine.close()
+        self._states.remove(lambda other: other < current)
         self.snapshots.prune()
 
     def invalidate_state(self) -> None:
-        """Force a rebuild at the next start after a failed sync. The caller must then exit."""
-        self._states.invalidate(self._state_number)
+        """Record that the state is damaged, for the next start. The caller must then exit."""
+        record_damage(self._files)
 
     def close(self) -> None:
-        """Close without writing the CLEAN marker, which leaves the directory as a crash would."""
+        """Close without a checkpoint, which leaves the directory as a crash would."""
+        self.checkpoints.close()
         self.engine.close()
         self.wal.close()
 
     def close_cleanly(self) -> None:
-        """Sync the state, close, and write the CLEAN marker (safety rule 16).
+        """Take a checkpoint that records the end of the log, and close (safety rule 16).
 
-        The WAL writer thread must have stopped. If this raises OSError, the marker is not written
-        and the next start recovers as after a crash.
+        The WAL writer thread and the checkpoint thread must have stopped. If this raises OSError,
+        the next start recovers as after a crash.
         """
-        position: WalPosition = self.wal.position()
-        self.engine.force_sync()
-        self.engine.close()
-        self.wal.close()
-        self._states.mark_clean(self._state_number, position)
+        self.checkpoints.take_last(self.wal.position())
+        self.close()
 
 
 def open_data_directory(
@@ -147,7 +145,6 @@ def open_data_directory(
     engines: Engines,
     expected: ExpectedIdentity | None,
     *,
-    boot: Boot,
     describe: Describe,
     random_bytes: Callable[[int], bytes],
     pause: Callable[[], None],
@@ -171,14 +168,13 @@ def open_data_directory(
         files,
         engines,
         identity,
-        boot=boot,
         describe=describe,
         random_bytes=random_bytes,
         limits=limits,
         pause=pause,
         begin=begin,
     )
-    return DataDirectory(identity, result)
+    return DataDirectory(files, identity, result)
 
 
 def recover_single(
@@ -221,7 +217,9 @@ def _check_empty(files: Files) -> None:
     if RESTORING in files.list(""):
         raise Corrupt("identity", "a restore into this directory did not finish; run it again")
     data = [
-        name for name in files.list("") if name == DIRECTORY or name.startswith(("state-", "snap-"))
+        name
+        for name in files.list("")
+        if name in {DIRECTORY, CHECKPOINT} or name.startswith(("state-", "snap-"))
     ]
     if data:
         raise Corrupt("identity", f"the directory contains {data[0]} but no IDENTITY file")

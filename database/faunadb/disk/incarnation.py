@@ -16,12 +16,12 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.wal.format import Append
 from faunadb.disk.wal.scan import LogScan
 from faunadb.errors import Corrupt
 from faunadb.ports import Identity
 from faunadb.raft.entries import (
+    Configuration,
     Entry,
     EntryKind,
     HardState,
@@ -40,16 +40,16 @@ def needs_new_incarnation(scan: LogScan, identity: Identity) -> bool:
 
 
 def begin_incarnation(
-    scan: LogScan, retained: Sequence[Snapshot], identity: Identity, begin: BeginIncarnation | None
+    scan: LogScan, applied: Configuration | None, identity: Identity, begin: BeginIncarnation | None
 ) -> tuple[LogScan, str]:
     """Return the scan with the new incarnation's first entries appended, and a log message.
 
-    Raises `Corrupt` if `begin` is None.
+    `applied` is the configuration of the state. Raises `Corrupt` if `begin` is None.
     """
     if begin is None:
         raise Corrupt("identity", f"the log ends in incarnation {scan.incarnation}")
     old = scan.hard_state
-    highest = _highest_member_id(scan.entries, retained)
+    highest = _highest_member_id(scan.entries, applied)
     hard_state, entries = begin(old, Index(scan.last_index), highest)
     start = msgspec.structs.replace(
         scan.start,
@@ -73,9 +73,9 @@ def begin_incarnation(
     )
 
 
-def _highest_member_id(entries: Sequence[Entry], retained: Sequence[Snapshot]) -> MemberId:
-    """Return the highest member ID ever assigned, according to the log and the snapshots."""
-    configurations = [snapshot.manifest.configuration for snapshot in retained]
+def _highest_member_id(entries: Sequence[Entry], applied: Configuration | None) -> MemberId:
+    """Return the highest member ID ever assigned, according to the log and the state."""
+    configurations = [] if applied is None else [applied]
     configurations += [
         decode_configuration(entry.payload)
         for entry in entries

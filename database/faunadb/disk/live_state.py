@@ -78,13 +78,17 @@ class StateCopy:
 
 
 class LiveState:
-    """A `KeyValue` that stays valid when its `engine` is replaced. Writes also go to `copy`."""
+    """A `KeyValue` that stays valid when its `engine`, the state `number`, is replaced.
 
-    def __init__(self, engine: Engine) -> None:
-        self.engine = engine
+    Writes also go to `copy`. `on_commit` is called after each of them.
+    """
+
+    def __init__(self, engine: Engine, number: int) -> None:
+        self.engine, self.number = engine, number
         self.copy: StateCopy | None = None
+        self.on_commit: Callable[[], None] = lambda: None
         self.is_writing = False
-        self._written_offset = 0
+        self._written_offset = self._page_offset = 0
 
     def read(self) -> AbstractContextManager[Reader]:
         return self.engine.read()
@@ -100,6 +104,7 @@ class LiveState:
             self.is_writing = False
         if copy is not None and copy is self.copy:
             copy.mirror(recorder.changes)
+        self.on_commit()
 
     def force_sync(self) -> None:
         self.engine.force_sync()
@@ -108,10 +113,15 @@ class LiveState:
         """Return the bytes written by this process, not counting copies."""
         return self.engine.written_bytes() + self._written_offset
 
-    def switch_to(self, engine: Engine) -> None:
+    def page_bytes(self) -> int:
+        """Return the size of the pages written by this process, not counting copies."""
+        return self.engine.page_bytes() + self._page_offset
+
+    def switch_to(self, engine: Engine, number: int) -> None:
         """Use `engine` from now on, and stop writing to a copy."""
         self._written_offset = self.written_bytes() - engine.written_bytes()
-        self.engine, self.copy = engine, None
+        self._page_offset = self.page_bytes() - engine.page_bytes()
+        self.engine, self.number, self.copy = engine, number, None
 
 
 class _RecordingWriter:

@@ -1,9 +1,9 @@
 """The LMDB implementation of `KeyValue`, which stores a member's state.
 
-Transactions are atomic but not durable: durability comes from the WAL. LMDB runs without fsync and
-writes with `pwrite` rather than through its mapping. A process crash therefore leaves only complete
-transactions, and `force_sync` reports I/O errors. Every stored value starts with a CRC32C of its
-key and value. A mismatch raises `Corrupt`, so damaged data is never returned.
+Transactions are atomic but not durable: durability comes from the WAL and from checkpoints. LMDB
+runs without fsync and writes with `pwrite` rather than through its mapping. Every stored value
+starts with a CRC32C of its key and value. A mismatch raises `Corrupt`, so damaged data is never
+returned.
 
 A search also depends on keys that it does not return, and LMDB verifies none of them. Every search
 therefore verifies the pairs on both sides of the position that it reached, and that the wanted key
@@ -15,7 +15,9 @@ Invariants:
   search, and never overwrites or deletes a pair that it has not verified.
 - Only the `disk` package imports lmdb.
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
-  a microsecond.
+  a microsecond. The exception is the pin of a checkpoint.
+- A member opens each state once, and never opens its lock file otherwise. Closing any descriptor of
+  that file drops the process's POSIX locks, and its pins then look like dead readers.
 
 Note: an open reader prevents page reuse and makes the file grow (safety rule 19,
 docs/internals/safety.md). The map size is fixed at 1 TiB, because `set_mapsize` would crash readers
@@ -28,6 +30,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from itertools import chain
 from pathlib import Path
 from types import TracebackType
@@ -37,7 +40,15 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Description, Usage
+from faunadb.disk.ports import (
+    DATA_NAME,
+    PACE_BYTES,
+    CopyAborted,
+    Describe,
+    Description,
+    StateImage,
+    Usage,
+)
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
@@ -45,6 +56,8 @@ MAP_BYTES = 1 << 40
 READERS_MAX = 512
 CACHED_READERS = 16
 META_PAGES = 2  # one for each of the last two transactions
+LOCK_NAME = "lock.mdb"
+WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 GROWTH_BYTES_MIN = 64 << 20  # growth that is always allowed during a copy
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_POLL_S = 0.1  # interval between cancellation checks
@@ -76,7 +89,7 @@ class LmdbEngine:
 
     def __init__(self, root: Path, path: str, *, map_bytes: int = MAP_BYTES) -> None:
         self._root, self.path = root, path
-        self._written = 0
+        self._written = self._page_bytes = 0
         try:
             self._env: Any = lmdb.open(
                 str(root / path),
@@ -94,7 +107,8 @@ class LmdbEngine:
             raise Corrupt("state", f"{path} is not a valid LMDB database: {error}") from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._env.reader_check()
+        # Linux reports a write error to the descriptors that were open when it happened.
+        self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
 
     def read(self) -> "LmdbReader":
         return LmdbReader(self._env)
@@ -103,10 +117,19 @@ class LmdbEngine:
         return LmdbWriter(self, self._env)
 
     def force_sync(self) -> None:
-        try:
-            self._env.sync(True)  # noqa: FBT003 - lmdb takes it by position
-        except lmdb.Error as error:
-            raise _as_oserror(error) from error
+        """Write the file out in steps, so that the log's syncs get their turn, and then sync it."""
+        size = self._file.size()
+        step = max(PACE_BYTES, size // WRITE_OUT_STEPS_MAX)
+        for start in range(0, size, step):
+            self._file.write_out(step, start)
+        self._file.fdatasync()
+
+    def pin(self) -> "LmdbPin":
+        status = os.fstat(self._file.fd)
+        head = self._file.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
+        # The file ends before the last page if LMDB has allocated pages that it never wrote.
+        size = min(status.st_size, self.data_bytes())
+        return LmdbPin(self._env, StateImage(head, size, status.st_ino))
 
     def data_bytes(self) -> int:
         info = self._env.info()
@@ -124,6 +147,9 @@ class LmdbEngine:
 
     def written_bytes(self) -> int:
         return self._written
+
+    def page_bytes(self) -> int:
+        return self._page_bytes
 
     def reader_check(self) -> int:
         """Release the reader slots of dead processes and return their number."""
@@ -179,10 +205,29 @@ class LmdbEngine:
 
     def close(self) -> None:
         self._env.close()
+        self._file.close()
 
-    def count_written(self, byte_count: int) -> None:
-        """Add a committed transaction's bytes to `written_bytes`."""
+    def count_written(self, byte_count: int, places: int) -> None:
+        """Count a commit that stored `byte_count` bytes and changed the tree in so many places."""
+        stat = self._env.stat()
+        leaves = min(places, stat["leaf_pages"])
+        branches = min(places * max(0, stat["depth"] - 1), stat["branch_pages"])
         self._written += byte_count
+        self._page_bytes += byte_count + (leaves + branches + META_PAGES) * stat["psize"]
+
+
+class LmdbPin:
+    """A read transaction that stays open. Implements `Pin`."""
+
+    def __init__(self, env: Any, image: StateImage) -> None:
+        self._env, self._txn, self.image = env, env.begin(), image
+
+    def is_held(self) -> bool:
+        slots = (line.split() for line in self._env.readers().splitlines())  # pid, thread, txnid
+        return [str(os.getpid()), str(self._txn.id())] in (slot[::2] for slot in slots)
+
+    def release(self) -> None:
+        self._txn.abort()
 
 
 class LmdbReader:
@@ -240,12 +285,12 @@ class LmdbReader:
 class LmdbWriter(LmdbReader):
     """A write transaction. It commits on exit, or aborts if an exception was raised."""
 
-    __slots__ = ("_byte_count", "_engine")
+    __slots__ = ("_byte_count", "_engine", "_places")
 
     def __init__(self, engine: LmdbEngine, env: Any) -> None:
         super().__init__(env)
         self._engine = engine
-        self._byte_count = 0
+        self._byte_count = self._places = 0
 
     def __enter__(self) -> Self:
         self._txn = self._env.begin(write=True)
@@ -270,12 +315,12 @@ class LmdbWriter(LmdbReader):
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._engine.count_written(self._byte_count)
+        self._engine.count_written(self._byte_count, self._places)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
-            _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
+            self._places += _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
@@ -285,6 +330,7 @@ class LmdbWriter(LmdbReader):
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
             for key in keys:
+                self._places += 1
                 if self.get(key) is not None and not self._txn.delete(key):
                     raise _misplaced(key)
         except _CORRUPTION_ERRORS as error:
@@ -301,6 +347,23 @@ class LmdbEngines:
 
     def open(self, path: str) -> LmdbEngine:
         return LmdbEngine(self._root, path, map_bytes=self._map_bytes)
+
+    def revert(self, path: str, image: StateImage) -> bool:
+        try:
+            fd = os.open(self._root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC)
+        except FileNotFoundError:
+            raise Corrupt("state", f"{path} has no data file") from None
+        with closing(DirectoryFile(fd)) as file:
+            status = os.fstat(fd)
+            if status.st_size < image.data_bytes:
+                raise Corrupt(
+                    "state", f"{path} has {status.st_size} bytes, expected {image.data_bytes}"
+                )
+            file.pwrite(image.head, 0)
+        # While a worker of the last process has this file open, LMDB would keep the transaction
+        # number in it, and select the meta page by that number.
+        (self._root / path / LOCK_NAME).unlink(missing_ok=True)
+        return status.st_ino == image.inode
 
     def describe(self, path: str, describe: Describe) -> Description:
         env = _open_copy(self._root / path)
@@ -536,14 +599,16 @@ def _verify_gap(txn: Any, below: bytes, above: bytes) -> None:
             raise _misplaced(above)
 
 
-def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
+def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> int:
     """Store pairs that are in key order, and verify the neighbours between which each one lands.
 
     Each is verified after it is stored, because an earlier search could take another path through
-    the tree. Raises `Corrupt`, which must abort the transaction.
+    the tree. Returns the number of runs of adjacent pairs. Raises `Corrupt`, which must abort the
+    transaction.
     """
     last: tuple[bytes, bytes] | None = None
     above = b""  # the key after `last`
+    runs = 0
     for pair in pairs:
         key = pair[0]
         replaced = cursor.replace(*pair)
@@ -551,6 +616,7 @@ def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
             _verified_value(key, replaced)
         below = cursor.item() if cursor.prev() else None
         if below is None or below != last or key >= above:
+            runs += 1
             if below is not None:
                 _verified_value(*below)
                 if below[0] >= key:
@@ -562,6 +628,7 @@ def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
             if above <= key:
                 raise _misplaced(above)
         last = pair
+    return runs
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:

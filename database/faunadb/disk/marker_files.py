@@ -1,4 +1,4 @@
-"""The common format of small metadata files such as IDENTITY, VALID, CLEAN and MANIFEST.
+"""The common format of small metadata files such as IDENTITY, CHECKPOINT and MANIFEST.
 
     file = magic (8 bytes), format version u16, reserved u16, length u32, crc32c u32, MessagePack
 
@@ -20,7 +20,8 @@ from faunadb.ports import Files
 
 _HEAD = struct.Struct("<8sHHI")
 _CRC = struct.Struct("<I")
-FORMAT_VERSION = 2
+FORMAT_VERSION = 3
+_COPY_ALIGNMENT_BYTES = 4096  # the two copies of a redundant marker share no disk block
 MARKER_BYTES_MAX = 64 * 1024 * 1024  # a manifest holds 4 bytes for each MiB of state
 
 T = TypeVar("T", bound=msgspec.Struct)
@@ -52,6 +53,24 @@ def decode_marker(magic: bytes, type_: type[T], block: bytes) -> T:
         return msgspec.msgpack.decode(body, type=type_)
     except (msgspec.MsgspecError, UnicodeDecodeError, AssertionError, RecursionError) as error:
         raise Malformed(f"invalid contents for a {magic.decode()} file: {error}") from error
+
+
+def encode_redundant_marker(magic: bytes, value: msgspec.Struct) -> bytes:
+    """Return the contents of a file that holds the marker for `value` twice."""
+    block = encode_marker(magic, value)
+    return block + bytes(-len(block) % _COPY_ALIGNMENT_BYTES) + block
+
+
+def decode_redundant_marker(magic: bytes, type_: type[T], block: bytes) -> T:
+    """Decode the first intact copy of a marker. Raises like `decode_marker` if there is none."""
+    failure = Malformed("file is truncated")
+    for at in range(0, len(block) - _HEAD.size, _COPY_ALIGNMENT_BYTES):
+        end = at + _HEAD.size + _CRC.size + _HEAD.unpack_from(block, at)[-1]
+        try:
+            return decode_marker(magic, type_, block[at:end])
+        except Malformed as error:
+            failure = failure if at else error
+    raise failure
 
 
 def read_small_file(files: Files, path: str) -> bytes:

@@ -4,8 +4,8 @@ They are implemented by `lmdb_engine` and by the simulator's in-memory engine. A
 subdirectory of the data directory and keeps its data in a single file, `data.mdb`. A snapshot is a
 copy of that file, and a state is rebuilt by copying it back.
 
-Note: an engine's commits are not durable. The marker files in `state_dirs.py` decide whether a
-state may be reopened after a crash. Its contents alone never do.
+Note: an engine's commits are not durable. After a crash, a state may be opened only once it has
+been reverted to a checkpoint (`checkpoint.py`).
 """
 
 from collections.abc import Callable
@@ -37,6 +37,26 @@ class Usage(msgspec.Struct, frozen=True):
     pairs: int
 
 
+class StateImage(msgspec.Struct, frozen=True):
+    """The facts that `Engines.revert` needs to return a data file to one committed version."""
+
+    head: bytes = b""  # the beginning of the file, which leads to all pages of that version
+    data_bytes: int = 0
+    inode: int = 0
+
+
+class Pin(Protocol):
+    """Protection of one committed version: no later commit overwrites its pages."""
+
+    image: StateImage
+
+    def is_held(self) -> bool:
+        """Return False if another process has removed the protection."""
+        ...
+
+    def release(self) -> None: ...
+
+
 Describe = Callable[[Reader], Description]
 
 
@@ -60,6 +80,14 @@ class Engine(KeyValue, Protocol):
         """Return the total number of bytes written since the state was opened."""
         ...
 
+    def page_bytes(self) -> int:
+        """Estimate the size of the pages written since the state was opened, reused or not."""
+        ...
+
+    def pin(self) -> Pin:
+        """Pin the last commit. Call this on the thread that commits."""
+        ...
+
     def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
         """Write a consistent copy of the data to the file `path`, without syncing it.
 
@@ -80,6 +108,14 @@ class Engines(Protocol):
 
     def open(self, path: str) -> Engine:
         """Open the state in the directory `path`, creating an empty one if there is no data."""
+        ...
+
+    def revert(self, path: str, image: StateImage) -> bool:
+        """Return a state that is not open to a version that was synced, and pinned ever since.
+
+        Returns False if the data file is a copy of the one that was pinned. Raises `Corrupt` if it
+        is missing or too short.
+        """
         ...
 
     def describe(self, path: str, describe: Describe) -> Description:

@@ -1,29 +1,33 @@
 """Startup recovery of a data directory (safety rules 14-17 and 20, docs/internals/safety.md).
 
-1. Read the WAL (`wal/scan.py`), the snapshot manifests and the state's marker files.
+1. Read the WAL (`wal/scan.py`), the checkpoint and the snapshot manifests.
 2. Raise `Corrupt` if there is evidence that durable data is missing.
-3. Start a new incarnation if IDENTITY has a later one than the log.
-4. If the state is not trusted, rebuild it by copying the newest snapshot that verifies.
-5. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
+3. Return the state to its checkpoint. If it is damaged, or the log does not continue it, rebuild it
+   by copying the newest snapshot that verifies.
+4. Take a checkpoint. The last process may have replaced CHECKPOINT without syncing the directory,
+   and a power loss would then bring back an earlier checkpoint, which has no pin.
+5. Start a new incarnation if IDENTITY has a later one than the log.
+6. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
    durable before the member acts on it.
 
-Four things prove that a log entry was once durable: the commit index in an earlier frame, the log
-position in CLEAN, the applied index of a trusted state, and the index of a snapshot that this
-member took itself.
+Four things prove that a log entry was once durable: the commit index in an earlier frame, the end
+of the log at a clean shutdown, the applied index of the checkpoint, and the index of a snapshot
+that this member took itself.
 
-Note: a *received* snapshot that is ahead of the log is no such proof. Its installation was
-interrupted before the log recorded it, and recovery completes the installation.
+Note: a *received* snapshot or checkpoint that is ahead of the log is no such proof. Its
+installation was interrupted before the log recorded it, and recovery completes the installation.
 """
 
-import contextlib
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
+from faunadb.disk.checkpoint import Checkpoint, Checkpointer, read_checkpoint, write_checkpoint
 from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
-from faunadb.disk.ports import DATA_NAME, Describe, Description, Engine, Engines
+from faunadb.disk.live_state import LiveState
+from faunadb.disk.ports import DATA_NAME, Describe, Description, Engines
 from faunadb.disk.snapshot_transfer import RECEIVING
 from faunadb.disk.snapshots import (
     TAKING,
@@ -32,16 +36,15 @@ from faunadb.disk.snapshots import (
     copy_verified,
     is_snapshot_name,
     list_snapshots,
-    verified_chunks,
 )
-from faunadb.disk.space import last_reserve_bytes
-from faunadb.disk.state_dirs import StateDirs
+from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
+from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
-from faunadb.raft.entries import HardState, Index, MemberId, Term
+from faunadb.raft.entries import EntryId, HardState, Index, MemberId, SnapshotMeta, Term
 
 
 class RecoveryResult(msgspec.Struct, frozen=True):
@@ -49,9 +52,9 @@ class RecoveryResult(msgspec.Struct, frozen=True):
 
     recovered: Recovered
     wal: Wal
-    engine: Engine
+    state: LiveState
+    checkpoints: Checkpointer
     states: StateDirs
-    state_number: int
     snapshots: Snapshots
     notes: tuple[str, ...]
 
@@ -61,7 +64,6 @@ def recover(
     engines: Engines,
     identity: Identity,
     *,
-    boot: Boot,
     describe: Describe,
     random_bytes: Callable[[int], bytes],
     limits: WalLimits,
@@ -75,40 +77,52 @@ def recover(
     retained, notes = list_snapshots(files, identity)
     if scan.torn_tail:
         notes.append(scan.torn_tail)
-    states = StateDirs(files, engines, boot)
-    number = states.current()
+    states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
     _remove_temporary_files(files)  # only now that the formats of the other files are known
-    _check_tail(scan, retained, states, number)
-    scan = _finish_installation(scan, retained)
-    _check_snapshot_meets_log(scan, retained, notes)
-    if number and has_crashed(files):
-        states.invalidate(number)
-        notes.append("the previous process crashed while using the state: rebuilding")
+    if scan.newest is None and (states.newest() or checkpoint.state or retained):
+        raise Corrupt("log", "the directory contains a state or a snapshot but no log")
+    _check_tail(scan, retained, checkpoint)
+    scan = _finish_installation(scan, retained, checkpoint)
+    _check_applied(scan, checkpoint.description.applied)
+    wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
+    opener = _StateOpener(files, engines, describe, notes)
+    state = opener.resume(checkpoint, scan) or opener.rebuild(checkpoint, scan, retained)
+    states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
+    due_bytes = checkpoint_bytes(limits.segment_bytes)
+    checkpoints = Checkpointer(
+        files, state, describe, due_bytes=due_bytes, is_received=checkpoint.is_received
+    )
+    states.remove(lambda other: other < state.number)
+    description = checkpoints.durable.description
     if needs_new_incarnation(scan, identity):
-        scan, note = begin_incarnation(scan, retained, identity, begin)
+        scan, note = begin_incarnation(scan, description.configuration, identity, begin)
         notes.append(note)
-    fresh = scan.newest is None
-    wal = Wal(files, identity, scan.start, random_bytes, limits) if fresh else None
-    state = _StateOpener(files, states, describe, notes)
-    engine, number, description, usable = state.open(number, scan, retained)
-    if states.is_trusted(number):
-        # An interrupted compaction may have left no space for the new segment.
-        states.remove(lambda other: other != number)
     if wal is None:  # opened late so that a corrupt directory gets no new segment
         wal = Wal(files, identity, scan.start, random_bytes, limits)
-    states.activate(number)
+    if checkpoints.is_received:  # the mark would hide a later loss of the log
+        checkpoints.is_received = False
+        checkpoints.request()
     if has_crashed(files):
         clear_crash_marker(files)
-    _remove_unusable_snapshots(files, usable)
-    snapshots = Snapshots(files, engines, identity, describe=describe, retained=usable, pause=pause)
+    _remove_unusable_snapshots(files, retained)
+    snapshots = Snapshots(
+        files, engines, identity, describe=describe, retained=retained, pause=pause
+    )
     recovered = Recovered(
         hard_state=scan.hard_state,
-        snapshot=usable[-1].meta if usable else None,
+        snapshot=_snapshot_meta(description),
         entries=scan.entries,
         joined=scan.joined,
         state_applied=description.applied,
     )
-    return RecoveryResult(recovered, wal, engine, states, number, snapshots, tuple(notes))
+    return RecoveryResult(recovered, wal, state, checkpoints, states, snapshots, tuple(notes))
+
+
+def _snapshot_meta(state: Description) -> SnapshotMeta | None:
+    """Describe a state as the snapshot on which Raft's log is based, unless it is empty."""
+    if state.configuration is None:
+        return None
+    return SnapshotMeta(state.applied, state.configuration, b"", state.configuration_id)
 
 
 def _remove_temporary_files(files: Files) -> None:
@@ -135,31 +149,38 @@ def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
 # ---------------------------------------------------------------- consistency checks
 
 
-def _check_tail(scan: LogScan, retained: list[Snapshot], states: StateDirs, number: int) -> None:
-    """Raise `Corrupt` if a snapshot or the CLEAN marker proves that the log was longer."""
-    if scan.newest is None:
-        if number or retained:
-            raise Corrupt("log", "the directory contains a state or a snapshot but no log")
-        return
+def _check_tail(scan: LogScan, retained: list[Snapshot], checkpoint: Checkpoint) -> None:
+    """Raise `Corrupt` if a snapshot or a clean shutdown proves that the log was longer."""
     own = [snapshot.id.index for snapshot in retained if not snapshot.received]
     if own and own[-1] > scan.last_index:
         raise Corrupt(
             "tail",
             f"this member took a snapshot at {own[-1]}, but the log ends at {scan.last_index}",
         )
-    clean = states.clean_marker(number) if number else None
-    if clean is None:
+    clean = checkpoint.log_end
+    if clean is None or scan.newest is None:
         return
-    stopped = (clean.log.seq, clean.log.end, clean.log.crc)
-    truncated = scan.newest[0] < clean.log.seq or (
-        scan.newest[0] == clean.log.seq and scan.newest != stopped
+    stopped = (clean.seq, clean.end, clean.crc)
+    truncated = scan.newest[0] < clean.seq or (
+        scan.newest[0] == clean.seq and scan.newest != stopped
     )
-    if truncated or scan.last_index < clean.log.last_index:
+    if truncated or scan.last_index < clean.last_index:
         raise Corrupt(
             "tail",
-            f"the member stopped cleanly with a log up to {clean.log.last_index},"
+            f"the member stopped cleanly with a log up to {clean.last_index},"
             f" but the log ends at {scan.last_index}",
         )
+
+
+def _check_applied(scan: LogScan, applied: EntryId) -> None:
+    """Raise `Corrupt` if the checkpoint is ahead of the log or contradicts it."""
+    if applied.index > scan.last_index:
+        raise Corrupt(
+            "tail", f"the state has applied {applied.index}, but the log ends at {scan.last_index}"
+        )
+    known = entry_id_at(scan, applied.index)
+    if known is not None and known != applied:
+        raise Corrupt("state", f"the state has applied {applied}, but the log holds {known}")
 
 
 def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: list[str]) -> None:
@@ -173,38 +194,49 @@ def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: li
         )
 
 
-def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
-    """Restart the log after a received snapshot whose installation it does not record yet."""
-    if not retained:
+def _finish_installation(
+    scan: LogScan, retained: list[Snapshot], checkpoint: Checkpoint
+) -> LogScan:
+    """Restart the log after a received state whose installation it does not record yet."""
+    if checkpoint.is_received and not _covers(scan, checkpoint.description.applied):
+        scan = _restart_log(scan, checkpoint.description.applied)
+    if not retained or _covers(scan, retained[-1].id):
         return scan
     newest = retained[-1]
-    known = entry_id_at(scan, newest.id.index)
-    matches = known == newest.id or (known is None and newest.id.index <= scan.last_index)
-    if matches:
-        return scan
     if not newest.received:
+        known = entry_id_at(scan, newest.id.index)
         raise Corrupt(
             "snapshot", f"this member took a snapshot at {newest.id}, but the log holds {known}"
         )
+    return _restart_log(scan, newest.id)
+
+
+def _covers(scan: LogScan, id_: EntryId) -> bool:
+    """Return whether the log contains the entry `id_` or begins after it."""
+    known = entry_id_at(scan, id_.index)
+    return known == id_ or (known is None and id_.index <= scan.last_index)
+
+
+def _restart_log(scan: LogScan, after: EntryId) -> LogScan:
     old = scan.hard_state
     hard_state = HardState(
-        term=Term(max(old.term, newest.id.term)),
-        vote=old.vote if old.term >= newest.id.term else MemberId(0),
-        commit=Index(max(old.commit, newest.id.index)),
+        term=Term(max(old.term, after.term)),
+        vote=old.vote if old.term >= after.term else MemberId(0),
+        commit=Index(max(old.commit, after.index)),
     )
     start = msgspec.structs.replace(
         scan.start,
         hard_state=hard_state,
         joined=True,
-        operations=(*scan.start.operations, Restart(newest.id)),
-        last_index=newest.id.index,
+        operations=(*scan.start.operations, Restart(after)),
+        last_index=after.index,
     )
     return msgspec.structs.replace(
         scan,
         hard_state=hard_state,
         joined=True,
         entries=(),
-        last_index=newest.id.index,
+        last_index=after.index,
         start=start,
     )
 
@@ -213,100 +245,66 @@ def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
 
 
 class _StateOpener:
-    """Opens the trusted state, or rebuilds it from the newest snapshot that verifies."""
+    """Opens the state at its checkpoint, or rebuilds it from the newest snapshot that verifies."""
 
     def __init__(
-        self, files: Files, states: StateDirs, describe: Describe, notes: list[str]
+        self, files: Files, engines: Engines, describe: Describe, notes: list[str]
     ) -> None:
-        self._files, self._states, self._describe, self._notes = files, states, describe, notes
+        self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
+        self._states = StateDirs(files, engines)
 
-    def open(
-        self, number: int, scan: LogScan, retained: list[Snapshot]
-    ) -> tuple[Engine, int, Description, list[Snapshot]]:
-        """Return the engine, its state number, its description and the usable snapshots."""
-        trusted = self._open_trusted(number)
-        if trusted is not None:
-            engine, description = trusted
-            if _can_resume(scan, retained, description):
-                return engine, number, description, retained
-            engine.close()
-            self._notes.append(
-                f"the state ends at {description.applied.index}: rebuilding from a snapshot"
-            )
-            self._free_space(number, retained)
-        return self._build(scan, list(retained))
-
-    def _free_space(self, number: int, retained: list[Snapshot]) -> None:
-        """Invalidate the old state if an intact snapshot replaces it and both do not fit."""
-        reserve_bytes = last_reserve_bytes(self._files.total_bytes())
-        needed_bytes = retained[-1].manifest.data_bytes + reserve_bytes if retained else 0
-        if self._files.free_bytes() < needed_bytes:
-            with contextlib.suppress(Corrupt):  # `_build` reports the corruption
-                for _ in verified_chunks(self._files, retained[-1]):
-                    pass
-                self._states.invalidate(number)
-
-    def _open_trusted(self, number: int) -> tuple[Engine, Description] | None:
-        """Open the state, or return None if it is untrusted or unreadable."""
-        if not self._states.is_trusted(number):
-            if number:
-                self._notes.append(
-                    "the state is damaged, or was not synced before the machine stopped: rebuilding"
-                )
+    def resume(self, checkpoint: Checkpoint, scan: LogScan) -> LiveState | None:
+        """Return the state at its checkpoint, or None if it must be rebuilt."""
+        if not checkpoint.state:
             return None
-        engine: Engine | None = None
-        try:
-            engine = self._states.open(number)
-            return engine, _describe_engine(engine, self._describe)
-        except Corrupt as error:
-            if engine is not None:
-                engine.close()
-            if isinstance(error, UnsupportedFormat):
+        applied = checkpoint.description.applied.index
+        if has_crashed(self._files):
+            problem = "the previous process crashed while using the state"
+        elif applied < _first_index(scan) - 1:
+            problem = f"the state ends at {applied}, before the log begins"
+        else:
+            try:
+                return self._open(checkpoint)
+            except UnsupportedFormat:
                 raise
-            self._states.invalidate(number)
-            self._notes.append(f"{error.detail}: rebuilding")
-            return None
+            except Corrupt as error:
+                problem = error.detail
+        self._notes.append(f"{problem}: rebuilding")
+        return None
 
-    def _build(
-        self, scan: LogScan, retained: list[Snapshot]
-    ) -> tuple[Engine, int, Description, list[Snapshot]]:
-        first_index = _first_index(scan)
-        while retained and retained[-1].id.index >= first_index - 1:
-            number, path = self._states.prepare_rebuild()
+    def _open(self, checkpoint: Checkpoint) -> LiveState:
+        self._engines.revert(state_path(checkpoint.state), checkpoint.image)
+        with ExitStack() as on_error:
+            engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
+            with engine.read() as reader:
+                found = self._describe(reader)
+            if found != checkpoint.description:
+                raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
+            on_error.pop_all()
+        return LiveState(engine, checkpoint.state)
+
+    def rebuild(self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot]) -> LiveState:
+        """Replace the state, and drop the snapshots that do not verify from `retained`."""
+        _check_snapshot_meets_log(scan, retained, self._notes)
+        write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
+        while retained and retained[-1].id.index >= _first_index(scan) - 1:
+            number, path = self._prepare()
             try:
                 copy_verified(self._files, retained[-1], f"{path}/{DATA_NAME}")
             except Corrupt as error:
                 self._notes.append(str(error))
                 retained.pop()
-                continue
-            engine = self._states.open(number)
-            return engine, number, _describe_engine(engine, self._describe), retained
+            else:
+                return LiveState(self._states.open(number), number)
         _check_snapshot_meets_log(scan, retained, self._notes)
-        number, _ = self._states.prepare_rebuild()
-        engine = self._states.open(number)
-        return engine, number, _describe_engine(engine, self._describe), []
+        number, _ = self._prepare()
+        return LiveState(self._states.open(number), number)
 
-
-def _describe_engine(engine: Engine, describe: Describe) -> Description:
-    with engine.read() as reader:
-        return describe(reader)
-
-
-def _can_resume(scan: LogScan, retained: list[Snapshot], description: Description) -> bool:
-    """Return whether a trusted state can be brought up to date from the log alone.
-
-    Raises `Corrupt` if the state is ahead of the log or contradicts it.
-    """
-    applied = description.applied
-    if applied.index > scan.last_index:
-        raise Corrupt(
-            "tail", f"the state has applied {applied.index}, but the log ends at {scan.last_index}"
-        )
-    known = entry_id_at(scan, applied.index)
-    if known is not None and known != applied:
-        raise Corrupt("state", f"the state has applied {applied}, but the log holds {known}")
-    installed = retained[-1].id.index if retained else 0
-    return applied.index >= max(_first_index(scan) - 1, installed)
+    def _prepare(self) -> tuple[int, str]:
+        """Create the next state directory, and only then remove the others: no number is reused."""
+        number, path = self._states.prepare()
+        self._states.remove(lambda other: other != number)
+        return number, path
 
 
 def _first_index(scan: LogScan) -> int:

@@ -40,6 +40,15 @@ def segment_bytes(capacity: int) -> int:
     return min(SEGMENT_BYTES_MAX, 1 << (max(MIB, capacity // 128).bit_length() - 1))
 
 
+def checkpoint_bytes(segment: int) -> int:
+    """Return the size of the written pages that makes a checkpoint due, given a segment's size.
+
+    >>> [checkpoint_bytes(segment_bytes(size * MIB)) // 1024 for size in (128, 2048, 100_000)]
+    [256, 4096, 16384]
+    """
+    return segment // 4
+
+
 def last_reserve_bytes(capacity: int) -> int:
     """Return the free space that only elections, garbage collection and restarts may use."""
     return min(32 * MIB, max(2 * MIB, capacity // 64))

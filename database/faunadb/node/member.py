@@ -193,7 +193,9 @@ class Member:
     @property
     def has_backlog(self) -> bool:
         """Whether work is waiting for the next `flush_batch`."""
-        return self.state.is_flushing or bool(self.state.run_queue) or self.router.has_backlog
+        return (
+            self.state.can_continue_flush or bool(self.state.run_queue) or self.router.has_backlog
+        )
 
     @property
     def ticks_until_due(self) -> int:

@@ -18,7 +18,6 @@ rule 26 in `docs/internals/safety.md`).
 import time
 from pathlib import Path
 
-from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -102,7 +101,6 @@ class DirectoryOpener:
             self.files,
             LmdbEngines(self._settings.data_dir),
             expected,
-            boot=current_boot(self._settings.pod_uid),
             describe=_describe_if_supported,
             random_bytes=self._random.bytes,
             pause=lambda: time.sleep(SYNC_PAUSE_S),

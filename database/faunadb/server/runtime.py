@@ -18,9 +18,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from faunadb.cache import CACHES, MEMO
-from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.flusher import Flusher
 from faunadb.disk.lmdb_engine import is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
@@ -50,9 +48,10 @@ from faunadb.server.process.memory import (
 )
 from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
+from faunadb.server.storage.checkpoint_thread import CheckpointThread
 from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
-from faunadb.server.time_keeper import TimeKeeper
+from faunadb.server.time_keeper import TimeKeeper, current_boot_id
 from faunadb.store.keyspace.ports import KeyValue
 
 TRANSFER_TIMEOUT_S = 1.0
@@ -106,6 +105,7 @@ class RunningMember:
             random.bytes(16),
             change_cache_keys=settings.tuning.change_cache_keys,
             conflict_window_bytes=plan.conflict_window_bytes,
+            is_disk_behind=self.directory.checkpoints.is_behind,
         )
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -113,12 +113,9 @@ class RunningMember:
         self._stored_log = WalReaderThread(
             opener.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
-        self._flusher = Flusher(
-            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal
-        )
+        self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
         self.snapshots = self._create_snapshot_manager(settings, transfer)
-        boot_id = current_boot(settings.pod_uid).boot_id
-        self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)
+        self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = Member(
             identity=identity,
             core=Core(_core_config(settings), identity.member_id, identity.nonce, restored),
@@ -147,7 +144,6 @@ class RunningMember:
             self.directory,
             self.files,
             self.wal,
-            self._flusher,
             transfer=transfer,
             swapped=self._on_state_swapped,
             verify_hash=self.state.verify_hash,
@@ -172,6 +168,7 @@ class RunningMember:
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
+            group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
             try:
                 await asyncio.Event().wait()
@@ -229,7 +226,7 @@ class RunningMember:
         self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()
-        self._flusher.stop()
+        self._checkpoints.close()
         self.directory.close_cleanly()
 
     def fatal(self, error: BaseException) -> None:

@@ -9,7 +9,7 @@ The process goes through these states:
     removed     an applied configuration has removed this member; only the admin API works
 
 On SIGTERM the server transfers leadership, hands its clients over (`drainer.py`), finishes their
-requests, closes the WAL and writes the CLEAN marker. `PeerInbox` handles events from peers, and
+requests, closes the WAL and takes a checkpoint. `PeerInbox` handles events from peers, and
 `AdminService` handles admin requests.
 """
 

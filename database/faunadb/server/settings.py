@@ -74,7 +74,6 @@ class MemberSettings:
     peer_listen: Address | None = None
     tls_dir: Path | None = None
     client_tls_dir: Path | None = None  # None: the client port is plain HTTP
-    pod_uid: str | None = None
     log_format: str = "text"
     log_level: Level = "info"
     tuning: Tuning = Tuning()

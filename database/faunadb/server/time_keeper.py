@@ -10,6 +10,8 @@ error. The member then gets the time from the other members or from the wall clo
 
 import asyncio
 import contextlib
+import secrets
+from pathlib import Path
 
 import msgspec
 
@@ -47,6 +49,14 @@ class _SavedTime(msgspec.Struct, frozen=True, array_like=True):
     boot_id: str
     uptime_us: int
     time: SteadyTime
+
+
+def current_boot_id() -> str:
+    """Return the kernel's boot ID. If there is none, every start counts as a new boot."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except OSError:
+        return secrets.token_hex()
 
 
 class TimeKeeper:

@@ -2,11 +2,14 @@
 
 import signal
 import time
+from pathlib import Path
 
 import pytest
 from fauna import fql
 from fauna.client import Client
 
+from faunadb.disk.checkpoint import MAGIC, NAME, Checkpoint
+from faunadb.disk.marker_files import decode_redundant_marker
 from faunadb_sim.history import Operation
 from faunadb_sim.linearizable import check
 from support.process.cluster import SECRET, Cluster, wait_until
@@ -104,7 +107,7 @@ def test_paused_leader_is_replaced_and_serves_no_stale_reads(shared_cluster: Clu
 
 @pytest.mark.alone
 def test_leader_shuts_down_gracefully_on_sigterm(shared_cluster: Cluster) -> None:
-    """It transfers leadership, writes the CLEAN marker and exits with 0 within 10 s."""
+    """It transfers leadership, records a clean shutdown and exits with 0 within 10 s."""
     with load(shared_cluster) as running:
         running.wait_for_writes(WRITES_MIN // 4)
         leader = shared_cluster.leader()
@@ -115,18 +118,23 @@ def test_leader_shuts_down_gracefully_on_sigterm(shared_cluster: Cluster) -> Non
         code = leader.exit_code(STOP_S_MAX)
         elapsed_s = time.monotonic() - started_s
         running.wait_for_writes(WRITES_MIN)
-    clean = [path.name for path in leader.data_dir.glob("state-*/CLEAN")]
+    was_clean = _is_clean(leader.data_dir)
     successors = [member for member in others if elected in member.log.read_text()]
     leader.start()
     shared_cluster.wait_for_catch_up()
 
     print(f"SIGTERM: {elapsed_s:.2f} s")
-    assert (0, ["CLEAN"]) == (code, clean)
+    assert (0, True) == (code, was_clean)
     assert 1 == len(successors), "the transfer target must win the next term"
-    assert [] == list(leader.data_dir.glob("state-*/CLEAN")), "startup removes the marker"
+    assert not _is_clean(leader.data_dir), "startup removes the record"
     _assert_linearizable(running.history)
 
 
 def _assert_linearizable(history: list[Operation]) -> None:
     assert len([o for o in history if o.outcome == "ok" and o.kind != "read"]) >= WRITES_MIN
     assert check(history) is None
+
+
+def _is_clean(data_dir: Path) -> bool:
+    block = (data_dir / NAME).read_bytes()
+    return decode_redundant_marker(MAGIC, Checkpoint, block).log_end is not None

@@ -21,7 +21,6 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import SHARED_MEMORY, Boot, current_boot
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
@@ -35,9 +34,9 @@ SEED = int(os.environ.get("MATRIX_SEED", "1"))
 NTH_MAX = 60
 WRITES = 60
 DOCUMENTS = 25  # between snapshots
-NEXT_BOOT = Boot("the machine was started again", "pod")
 MAY_REFUSE = {
     "identity",
+    "checkpoint",
     "newest segment",
     "older segment",
     "state",
@@ -104,7 +103,7 @@ class SavedDirectories:
 def saved() -> Iterator[SavedDirectories]:
     """Directories with a WAL, two snapshots and a state. The leader keeps running."""
     with (
-        tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="damage-") as folder,
+        tempfile.TemporaryDirectory(dir="/dev/shm", prefix="damage-") as folder,
         cluster(4, formed=False) as members,
     ):
         members[4].kill()
@@ -135,11 +134,11 @@ def test_corruption_is_repaired_or_reported(saved: SavedDirectories, name: str) 
 
     A corrupt state may crash the probe. `test_torn_state_is_rebuilt` covers the next start.
     """
-    rng, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else current_boot(None)
+    rng = Random(f"{SEED}-{name}")
     all_markers = frozenset(range(1, saved.written + 1))
     counts: dict[str, int] = {}
     with probe() as prober:
-        assert all_markers == prober.open(saved.copy(name), boot).markers
+        assert all_markers == prober.open(saved.copy(name)).markers
         for number in range(DAMAGES):
             kind = list(FILE_KINDS)[number % len(FILE_KINDS)]
             folder = saved.copy(name)
@@ -147,7 +146,7 @@ def test_corruption_is_repaired_or_reported(saved: SavedDirectories, name: str) 
             if path is None:
                 continue
             how = damage(path, rng)
-            result = prober.open(folder, boot)
+            result = prober.open(folder)
             verdict = classify(result, kind, all_markers, may_lose_tail=name == "killed")
             assert verdict, f"{how}: {result}"
             counts[f"{kind}: {verdict}"] = counts.get(f"{kind}: {verdict}", 0) + 1
@@ -170,7 +169,7 @@ def classify(
     return "the last frame is gone" if may_lose_tail and is_tail and "segment" in kind else ""
 
 
-@pytest.mark.parametrize("how", ["torn", "no head"])
+@pytest.mark.parametrize("how", ["torn", "no tree"])
 def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
     """A member that crashes on its state rebuilds it at the next start and loses nothing."""
     member = saved.clean
@@ -179,7 +178,7 @@ def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
         if how == "torn":
             os.truncate(data, 3 * 4096)
         else:
-            data.write_bytes(bytes(2 * 4096) + data.read_bytes()[2 * 4096 :])
+            data.write_bytes(bytes(data.stat().st_size))
         starts = restart_until_serving(member, saved)
 
     assert starts <= 2

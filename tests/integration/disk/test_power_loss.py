@@ -10,6 +10,7 @@ negative controls remove fsyncs from a recording and must be detected.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -21,7 +22,6 @@ from random import Random
 import msgspec
 import pytest
 
-from faunadb.disk.boot_id import SHARED_MEMORY, Boot
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -54,17 +54,16 @@ class Recording(msgspec.Struct, frozen=True):
 
 
 class Crash(msgspec.Struct, frozen=True):
-    """The expected log, the files that survive a crash, and the boot ID afterwards."""
+    """The expected log, and the files that survive a crash."""
 
     expected: Expectation
     tree: Tree
-    boot: Boot
 
 
 @pytest.fixture
 def tmpfs_dir() -> Iterator[Path]:
     """A directory in memory, because real fsyncs would only slow the replay down."""
-    with tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="power-loss-") as folder:
+    with tempfile.TemporaryDirectory(dir="/dev/shm", prefix="power-loss-") as folder:
         yield Path(folder)
 
 
@@ -118,14 +117,14 @@ def record_first_run(folder: Path, library: Path) -> Recording:
     """Record the full workload, starting from an empty directory."""
     (folder / "data").mkdir(parents=True)
     (folder / "leader").mkdir()
-    return record(folder, library, InitialState(Expectation(), Boot("first boot", "pod")))
+    return record(folder, library, InitialState(Expectation()))
 
 
 def record_recovery(folder: Path, library: Path, crash: Crash) -> Recording:
     """Record a short run that starts from the files left by `crash`."""
     folder.mkdir()
     crash.tree.write_to(folder / "data")
-    return record(folder, library, InitialState(crash.expected, crash.boot))
+    return record(folder, library, InitialState(crash.expected))
 
 
 def record(folder: Path, library: Path, initial: InitialState) -> Recording:
@@ -144,8 +143,6 @@ def record(folder: Path, library: Path, initial: InitialState) -> Recording:
 def crashes(recording: Recording, rng: Random, count: int) -> Iterator[Crash]:
     """Yield `count` crashes, spread evenly over the recording."""
     disk, expected, generated = recording.disk, recording.initial.expected, 0
-    boot = recording.initial.boot
-    next_boot = Boot(f"after {boot.boot_id}", boot.pod)
     for number, event in enumerate(recording.events, 1):
         disk.apply(event)
         if event.kind == "O":
@@ -153,19 +150,20 @@ def crashes(recording: Recording, rng: Random, count: int) -> Iterator[Crash]:
         while generated < count * number // len(recording.events):
             generated += 1
             if rng.random() < PROCESS_CRASH_PROBABILITY:
-                yield Crash(expected, disk.after_process_crash(), boot)
+                yield Crash(expected, disk.after_process_crash())
             else:
-                yield Crash(expected, disk.after_power_loss(rng), next_boot)
+                yield Crash(expected, disk.after_power_loss(rng))
 
 
 def check_recovery(crash: Crash, folder: Path) -> None:
     """Write out the surviving files and recover. `StoredMember` checks them against its model."""
     crash.tree.write_to(folder)
     files = DirectoryFiles(folder)
-    member = StoredMember(files, LmdbEngines(folder), lambda: crash.boot, Random(SEED))
+    member = StoredMember(files, LmdbEngines(folder), Random(SEED))
     member.reported, member.pending = crash.expected.reported, crash.expected.pending
     try:
-        member.open()
+        notes = member.open().notes
+        assert not [note for note in notes if re.search("(?<!the log begins): rebuilding", note)]
         member.vote()
         member.append(2)
         member.commit_and_apply()

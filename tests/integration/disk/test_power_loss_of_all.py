@@ -27,7 +27,6 @@ from random import Random
 import msgspec
 import pytest
 
-from faunadb.disk.boot_id import SHARED_MEMORY, Boot
 from faunadb.disk.directory import open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -50,7 +49,6 @@ SEED = int(os.environ.get("POWER_LOSS_SEED", "1"))
 MEMBERS = (1, 2, 3)
 CLIENTS, WRITES_MIN = 3, 200
 MARKER = re.compile(rb"PROOF-([0-9]{8})")
-NEXT_BOOT = Boot("the machines were started again", "pod")
 
 
 class RecoveredState(msgspec.Struct, frozen=True):
@@ -96,7 +94,7 @@ class Writers:
 @pytest.fixture
 def tmpfs_dir() -> Iterator[Path]:
     """A directory in memory, because real fsyncs would only slow the replay down."""
-    with tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="power-loss-") as folder:
+    with tempfile.TemporaryDirectory(dir="/dev/shm", prefix="power-loss-") as folder:
         yield Path(folder)
 
 
@@ -229,7 +227,6 @@ def recover(tree: Tree, folder: Path) -> RecoveredState:
             files,
             LmdbEngines(folder),
             None,
-            boot=NEXT_BOOT,
             describe=describe,
             random_bytes=os.urandom,
             pause=lambda: None,
@@ -271,8 +268,6 @@ def check_restart(members: Cluster, trees: dict[int, Tree], acknowledged: frozen
     for member in members.members:
         shutil.rmtree(member.data_dir)
         trees[member.address.id].write_to(member.data_dir)
-        for mark in member.data_dir.glob("state-*/VALID"):
-            mark.unlink()  # it names the current boot, and the machine did not really reboot
         member.environment = {}
         member.start()
     members.wait_for_catch_up()

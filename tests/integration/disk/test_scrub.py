@@ -5,13 +5,14 @@ Rule numbers refer to `docs/internals/safety.md`.
 
 import os
 import re
+import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from faunadb.disk.lmdb_engine import LmdbEngine
+from support.disk.edit import edited_state
 from support.process.cluster import (
     CONNECTION_ERRORS,
     SECRET,
@@ -59,7 +60,8 @@ def test_scrubber_detects_corruption_and_state_is_rebuilt(member: MemberProcess)
     assert member.query('Collection.create({name: "A"})').status == 200
     assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
     assert _responds(member), "a read flushes earlier writes to the state"
-    member.kill()
+    member.signal(signal.SIGTERM)
+    assert 0 == member.exit_code()
     state = next(member.data_dir.glob("state-*/data.mdb"))
     block = state.read_bytes()
     assert MARKER.encode() in block
@@ -80,11 +82,10 @@ def test_scrubber_detects_missing_pair_by_its_state_hash(member: MemberProcess) 
     assert member.query('Collection.create({name: "A"})').status == 200
     assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
     assert _responds(member), "a read flushes earlier writes to the state"
-    member.kill()
-    engine = LmdbEngine(member.data_dir, next(member.data_dir.glob("state-*")).name)
-    with engine.write() as writer:
+    member.signal(signal.SIGTERM)
+    assert 0 == member.exit_code()
+    with edited_state(member.data_dir) as engine, engine.write() as writer:
         writer.delete_many([key for key, raw in writer.scan(b"d", b"e") if MARKER.encode() in raw])
-    engine.close()
     member.start()
     code, report = member.exit_code(), member.last_line()
     member.start()
@@ -108,7 +109,7 @@ def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes
         assert 200 == member.query(fill).status
     member.kill()
     assert "collation_mismatch" not in member.log.read_text()
-    next(member.data_dir.glob("state-*/VALID")).unlink()  # the state is rebuilt from the log
+    (member.data_dir / "CHECKPOINT").unlink()  # the state is rebuilt from the log
     (tmp_path / "sitecustomize.py").write_text(OTHER_COLLATION)
     member.environment = {"PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])}
     member.start()
@@ -172,7 +173,6 @@ def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) 
 
     wait_until(lambda: last_frame_at() > at, "the write is confirmed", limit_s=10)
     member.kill()
-    next(member.data_dir.glob("state-*/VALID")).unlink()  # as after a reboot
     intact, last = segment.read_bytes(), last_frame_at()
     segment.write_bytes(intact[:at] + b"T" + intact[at + 1 :])
     member.start()

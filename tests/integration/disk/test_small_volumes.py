@@ -121,8 +121,6 @@ def test_bounded_data_runs_on_a_bounded_volume(tmp_path: Path, voters: int) -> N
         survivors = len(members.alive)
         last = members.members[-1]
         last.kill()
-        for marker in last.data_dir.glob("state-*/VALID"):
-            marker.unlink()  # as after a power loss: rebuild from the snapshot and the log
         last.start()
         wait_until(last.status, "the member has restarted")
 

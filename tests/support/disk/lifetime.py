@@ -31,7 +31,7 @@ def run_workload(storage: StoredMember, leader: StoredMember) -> None:
         storage.append(1, large=9000)
         storage.append(4)
         storage.commit_and_apply()
-        storage.opened.engine.force_sync()
+        storage.checkpoint()
         storage.snapshot()
         storage.append(3)
         if round_ == 0:

@@ -6,12 +6,10 @@ contain everything that was reported as durable, and nothing that was never writ
 `StoredMember` on a simulated disk.
 """
 
-from collections.abc import Callable
 from random import Random
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import Description, Engines
@@ -84,19 +82,18 @@ class LogModel(msgspec.Struct, frozen=True):
 
 
 class StoredMember:
-    """A data directory together with a model of its log. `boot` returns the current boot ID."""
+    """A data directory together with a model of its log."""
 
     def __init__(
         self,
         files: Files,
         engines: Engines,
-        boot: Callable[[], Boot],
         rng: Random,
         *,
         member_id: int = 1,
         limits: WalLimits = LIMITS,
     ) -> None:
-        self.files, self.engines, self._boot, self._limits = files, engines, boot, limits
+        self.files, self.engines, self._limits = files, engines, limits
         self.rng, self.member_id = rng, member_id
         self.reported = LogModel()  # The log as last reported durable.
         # Other logs that recovery may find, because a write was in progress.
@@ -132,7 +129,6 @@ class StoredMember:
             self.files,
             self.engines,
             None,
-            boot=self._boot(),
             describe=describe,
             random_bytes=self.random_bytes,
             pause=lambda: None,
@@ -229,7 +225,11 @@ class StoredMember:
         self.opened.snapshots.take(self.opened.engine)
         self.compact_log()
 
+    def checkpoint(self) -> None:
+        self.opened.checkpoints.request()
+
     def compact_log(self) -> None:
+        self.checkpoint()
         self.opened.wal.compact(self.opened.snapshots.compaction_index())
 
     def install_from(self, leader: "StoredMember") -> None:
@@ -238,6 +238,7 @@ class StoredMember:
         if received is not None:
             directory = self.opened
             directory.swap_state(directory.build_state(received))
+            self.checkpoint()
             directory.remove_old()
 
     def receive_from(self, leader: "StoredMember") -> EntryId | None:
@@ -309,9 +310,7 @@ class Storage(StoredMember):
     def __init__(
         self, disk: SimDisk, rng: Random, *, member_id: int = 1, limits: WalLimits = LIMITS
     ) -> None:
-        super().__init__(
-            disk, SimEngines(disk), lambda: disk.boot, rng, member_id=member_id, limits=limits
-        )
+        super().__init__(disk, SimEngines(disk), rng, member_id=member_id, limits=limits)
         self.disk = disk
 
 

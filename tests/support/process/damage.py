@@ -22,7 +22,6 @@ from typing import Any
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.directory import open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -36,8 +35,7 @@ FILE_KINDS = {
     "spare segment": "wal/spare.wal",
     "state": "state-*/data.mdb",
     "lock of the state": "state-*/lock.mdb",
-    "VALID": "state-*/VALID",
-    "CLEAN": "state-*/CLEAN",
+    "checkpoint": "CHECKPOINT",
     "manifest": "snap-*/MANIFEST",
     "snapshot": "snap-*/data.mdb",
 }
@@ -109,10 +107,10 @@ class Probe:
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self._process = process
 
-    def open(self, folder: Path, boot: Boot) -> ProbeResult:
+    def open(self, folder: Path) -> ProbeResult:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        job = {"folder": str(folder), "boot_id": boot.boot_id, "pod": boot.pod}
+        job = {"folder": str(folder)}
         self._process.stdin.write(json.dumps(job) + "\n")
         self._process.stdin.flush()
         return msgspec.json.decode(self._process.stdout.readline(), type=ProbeResult)
@@ -137,7 +135,7 @@ def main() -> None:
         source, sink = os.pipe()
         child = os.fork()
         if child == 0:
-            os.write(sink, msgspec.json.encode(open_and_scan(Path(job["folder"]), job)))
+            os.write(sink, msgspec.json.encode(open_and_scan(Path(job["folder"]))))
             os._exit(0)
         os.close(sink)
         with open(source, "rb") as pipe:  # noqa: PTH123 - a descriptor
@@ -150,7 +148,7 @@ def main() -> None:
         sys.stdout.flush()
 
 
-def open_and_scan(folder: Path, job: dict[str, str]) -> ProbeResult:
+def open_and_scan(folder: Path) -> ProbeResult:
     """Recover the directory as a starting member does, then read every value."""
     signal.alarm(60)
     files = DirectoryFiles(folder)
@@ -159,7 +157,6 @@ def open_and_scan(folder: Path, job: dict[str, str]) -> ProbeResult:
             files,
             LmdbEngines(folder),
             None,
-            boot=Boot(job["boot_id"], job["pod"]),
             describe=describe,
             random_bytes=os.urandom,
             pause=lambda: None,

@@ -15,7 +15,6 @@ from random import Random
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.raft.events import Write
@@ -31,19 +30,16 @@ class Expectation(msgspec.Struct, frozen=True):
 
 
 class InitialState(msgspec.Struct, frozen=True):
-    """The expected log at the start of a run, and the machine's boot ID."""
+    """The expected log at the start of a run."""
 
     expected: Expectation
-    boot: Boot
 
 
 class RecordedMember(StoredMember):
     """A member that emits a marker whenever its expected log changes."""
 
     def __init__(self, folder: Path, initial: InitialState, seed: int) -> None:
-        super().__init__(
-            DirectoryFiles(folder), LmdbEngines(folder), lambda: initial.boot, Random(seed)
-        )
+        super().__init__(DirectoryFiles(folder), LmdbEngines(folder), Random(seed))
         self.reported, self.pending = initial.expected.reported, initial.expected.pending
         self.expectations: list[Expectation] = []
         self._out = os.open(os.devnull, os.O_WRONLY)
@@ -71,7 +67,6 @@ def run_full_workload(folder: Path, member: RecordedMember) -> None:
     leader = StoredMember(
         DirectoryFiles(folder / "leader"),
         LmdbEngines(folder / "leader"),
-        lambda: Boot("leader boot", "pod"),
         Random(99),
         member_id=2,
     )

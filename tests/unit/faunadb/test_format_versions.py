@@ -35,6 +35,7 @@ from faunadb.server.settings import Address, MemberSettings
 from faunadb.store.replicated.metadata import StateMetadata, metadata_pair, read_metadata
 from support.backup import CLUSTER_ID, apply_log, make_log, make_manifest, state_pairs
 from support.backup.history import History, minute
+from support.disk.edit import edited_state
 from support.store import MemoryKeyValue
 
 OPTIONS = RestoreOptions(CLUSTER_ID, "monday", b"C" * 16, 1, 4, "orders-4")
@@ -91,7 +92,6 @@ def start_and_stop(folder: Path) -> None:
             member_id=MemberId(OPTIONS.member_id),
             name=OPTIONS.name,
             client_listen=listen,
-            pod_uid="pod",
         )
     )
     with closing(opener.files):
@@ -111,7 +111,8 @@ def directory(tmp_path: Path) -> Path:
 def set_marker_version(path: Path, version: int) -> None:
     block = bytearray(path.read_bytes())
     struct.pack_into("<H", block, 8, version)
-    struct.pack_into("<I", block, 16, crc32c(block[:16] + block[20:]))
+    (length,) = struct.unpack_from("<I", block, 12)
+    struct.pack_into("<I", block, 16, crc32c(block[:16] + block[20 : 20 + length]))
     path.write_bytes(block)
 
 
@@ -123,7 +124,7 @@ def set_wal_version(path: Path, version: int) -> None:
 
 
 def rewrite_metadata(state: Path, change: Callable[[StateMetadata], bytes]) -> None:
-    with closing(LmdbEngines(state.parent).open(state.name)) as engine:
+    with edited_state(state.parent) as engine:
         with engine.read() as reader:
             metadata = read_metadata(reader)
         with engine.write() as writer:
@@ -143,7 +144,7 @@ class VersionedFile(NamedTuple):
 
 VERSIONED_FILES = (
     VersionedFile("IDENTITY", "IDENTITY", marker_files.FORMAT_VERSION, set_marker_version),
-    VersionedFile("CLEAN", "state-*/CLEAN", marker_files.FORMAT_VERSION, set_marker_version),
+    VersionedFile("CHECKPOINT", "CHECKPOINT", marker_files.FORMAT_VERSION, set_marker_version),
     VersionedFile("snapshot", "snap-*/MANIFEST", marker_files.FORMAT_VERSION, set_marker_version),
     VersionedFile("WAL", "wal/0*.wal", wal_format.FORMAT_VERSION, set_wal_version),
     VersionedFile("state", "state-*", METADATA[0], set_state_version),
@@ -158,16 +159,6 @@ def test_member_refuses_a_file_in_another_format(
     file.set_version(max(directory.glob(file.pattern)), file.version + step)
 
     assert_refused(directory, lambda: start_and_stop(directory), file.version, step)
-
-
-@other_versions
-def test_member_refuses_a_valid_marker_in_another_format(directory: Path, step: int) -> None:
-    """VALID is read only after an unclean shutdown."""
-    (valid,) = directory.glob("state-*/VALID")
-    valid.with_name("CLEAN").unlink()
-    set_marker_version(valid, marker_files.FORMAT_VERSION + step)
-
-    assert_refused(directory, lambda: start_and_stop(directory), marker_files.FORMAT_VERSION, step)
 
 
 @other_versions

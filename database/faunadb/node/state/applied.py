@@ -7,7 +7,8 @@ ordinary write does not wait for a store commit, and many share one.
 
 A flush that needs more than one time slice, because an entry is large or its pages are not in
 memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
-reads wait, and properties such as `last_ts` describe the store and lag behind `applied`.
+reads wait, and properties such as `last_ts` describe the store and lag behind `applied`. A flush
+also pauses between two transactions while the checkpoints cannot keep up with it.
 
 Note: installing a snapshot replaces the store. `reopen` must then rebuild everything derived from
 the old one, such as the state machine and the schema caches.
@@ -63,7 +64,8 @@ class AppliedState:
 
     `process` is 16 random bytes that identify this run of the program. `supported_feature_level` is
     the highest feature level that this version supports. All compilation and evaluation on the
-    event loop passes through `run_queue`.
+    event loop passes through `run_queue`. No transaction begins while `is_disk_behind` returns
+    True, except in `flush`.
     """
 
     def __init__(
@@ -75,16 +77,17 @@ class AppliedState:
         supported_feature_level: int = FEATURE_LEVEL,
         change_cache_keys: int = KEYS_MAX,
         conflict_window_bytes: int = WINDOW_BYTES_MAX,
+        is_disk_behind: Callable[[], bool] = lambda: False,
     ) -> None:
         self.supported_feature_level = supported_feature_level
-        self._clock, self.process = clock, process
+        self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
         self._hashes: dict[Index, bytes] = {}
         self._new_hashes: list[tuple[Index, bytes]] = []
         self.transactions_total = 0  # stored since this process started
         self._unflushed: list[Entry] = []
         self.unstored_bytes = 0  # the size of the unflushed entries
         self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
-        self._flush_steps: Iterator[None] | None = None  # a flush that has run out of time
+        self._flush_steps: Iterator[bool | None] | None = None  # a flush that has paused
         self._waiting_for_store: deque[tuple[Index, Work, TenantPath]] = deque()
         self.run_queue = RunQueue(clock.monotonic_s)
         self.subscriptions = Subscriptions()
@@ -135,8 +138,13 @@ class AppliedState:
 
     @property
     def is_flushing(self) -> bool:
-        """Whether a flush has run out of time, so that `continue_flush` must be called."""
+        """Whether a flush has paused, so that `continue_flush` must be called."""
         return self._flush_steps is not None
+
+    @property
+    def can_continue_flush(self) -> bool:
+        """Whether `is_flushing`, and the flush does not wait for a checkpoint."""
+        return self.is_flushing and not self._is_disk_behind()
 
     @property
     def is_backlogged(self) -> bool:
@@ -175,8 +183,8 @@ class AppliedState:
             self._flush_for(SLICE_S)
 
     def continue_flush(self) -> None:
-        """Write applied entries to the store for one time slice if `is_flushing`."""
-        if self.is_flushing:
+        """Write applied entries to the store for one time slice if `can_continue_flush`."""
+        if self.can_continue_flush:
             self._flush_for(SLICE_S)
 
     def when_stored(self, work: Work, tenant: TenantPath = ()) -> None:
@@ -192,14 +200,19 @@ class AppliedState:
         now_s = self._clock.monotonic_s
         until_s = now_s() + seconds
         steps, self._flush_steps = self._flush_steps or self._store_entries(), None
-        for _ in steps:
-            if now_s() >= until_s:
+        for is_waiting in steps:
+            if now_s() >= until_s or (is_waiting and seconds < math.inf):
                 self._flush_steps = steps
                 return
 
-    def _store_entries(self) -> Iterator[None]:
-        """Write the unflushed entries to the store, and yield wherever the flush can pause."""
+    def _store_entries(self) -> Iterator[bool | None]:
+        """Write the unflushed entries to the store, and yield wherever the flush can pause.
+
+        Yields True where it should wait for a checkpoint.
+        """
         while self._unflushed:
+            if self._is_disk_behind():
+                yield True
             count = size = 0
             for entry in self._unflushed[:FLUSH_ENTRIES_MAX]:
                 if count and size + len(entry.raw) > FLUSH_BYTES_MAX:

@@ -4,9 +4,8 @@
 simulator can run it too. Each step is short. Work that blocks on the disk is yielded as a function,
 which the driver runs on the snapshot thread before it continues.
 
-The member can crash after any step. The new state directory gets its VALID marker only when it is
-complete, and a restart uses the newest state that has one (safety rule 30 in
-`docs/internals/safety.md`).
+The member can crash after any step. A restart uses the old state until the new one has a
+checkpoint (safety rule 30 in `docs/internals/safety.md`).
 """
 
 from collections.abc import Callable, Iterator
@@ -24,7 +23,7 @@ class Pause(Enum):
     """The requests of a compaction to its driver, other than blocking work."""
 
     YIELD = auto()  # let the member handle other events
-    SWITCHED = auto()  # remove the old state once its readers have finished
+    SWITCHED = auto()  # take a checkpoint, and remove the old state once it has no readers
 
 
 Step = Callable[[], None] | Pause
@@ -110,7 +109,6 @@ class Compactor:
                 yield Pause.YIELD
         if self._may_continue(copy, is_cancelled):
             copy.verify()
-            yield partial(self._attempt, partial(self._directory.trust_state, copy.number))
 
     def _may_continue(self, copy: StateCopy, is_cancelled: Callable[[], bool]) -> bool:
         if copy.error is not None:

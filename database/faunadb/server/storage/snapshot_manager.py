@@ -16,7 +16,6 @@ from functools import partial
 from typing import Protocol
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.flusher import Flusher
 from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
@@ -51,7 +50,6 @@ class SnapshotManager:
         directory: DataDirectory,
         files: Files,
         log: Log,
-        flusher: Flusher,
         *,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
@@ -66,7 +64,7 @@ class SnapshotManager:
             directory, files, log, memory_bytes=log_memory_bytes, log_bytes_min=log_bytes_min
         )
         self.on_installed: Callable[[], None] = lambda: None  # called after each swap
-        self._directory, self._flusher = directory, flusher
+        self._directory = directory
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
@@ -193,7 +191,7 @@ class SnapshotManager:
                 await asyncio.sleep(COMPACTION_STEP_S)
             elif step is Pause.SWITCHED:
                 await asyncio.sleep(OLD_STATE_GRACE_S)
-                await loop.run_in_executor(self._executor, self._remove_old_state)
+                await self._remove_old_state(loop)
             else:
                 await loop.run_in_executor(self._executor, step)
             until_s = time.monotonic() + COMPACTION_STEP_S
@@ -221,11 +219,13 @@ class SnapshotManager:
             self._act(partial(self.policy.swap_state, token, built, self._swapped))
             self.policy.end_install(token)
             self.on_installed()
-            await loop.run_in_executor(self._executor, self._remove_old_state)
+            await self._remove_old_state(loop)
 
-    def _remove_old_state(self) -> None:
-        with self._flusher.paused():  # the flusher may be syncing the engine that is closed here
-            self.policy.remove_old()
+    async def _remove_old_state(self, loop: asyncio.AbstractEventLoop) -> None:
+        is_durable = asyncio.Event()
+        self._act(partial(self._directory.checkpoints.request, is_durable.set))
+        await is_durable.wait()
+        await loop.run_in_executor(self._executor, self.policy.remove_old)
 
     async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:
         try:

@@ -5,10 +5,11 @@ threads, event loop or clock, so the same code can run under the simulator. The 
 (`SnapshotManager` in the server) decides where and when each step runs:
 
     take      `tick` reports pending work -> `plan_work` -> `drop_older` -> `take`
-    compact   `tick` reports pending work -> `plan_work` -> the steps of `compact` -> `remove_old`
+    compact   `tick` reports pending work -> `plan_work` -> the steps of `compact`
+              -> a checkpoint -> `remove_old`
     send      `find` (after `take`, if it finds nothing) -> `begin_send` -> `end_send`
     install   `begin_install` -> the WAL persists the restart record -> `build_state`
-              -> `swap_state` -> `end_install` -> `remove_old`
+              -> `swap_state` -> `end_install` -> a checkpoint -> `remove_old`
 
 The member can crash after any install step. The order of the steps keeps the data directory
 recoverable (safety rule 17 in `docs/internals/safety.md`).
@@ -104,7 +105,8 @@ class SnapshotPolicy:
         self.compactor = Compactor(directory, step_pairs=compaction_step_pairs)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
-        self._compacted_through = Index(0)
+        entries, applied = directory.recovered.entries, directory.recovered.state_applied
+        self._compacted_through = Index(entries[0].index - 1) if entries else applied.index
         # The state's `written_bytes` when the newest snapshot was taken.
         self._snapshot_written_bytes = -self._inherited_log_bytes()
         # Samples of (applied index, `written_bytes` at that index), oldest first.
@@ -178,6 +180,10 @@ class SnapshotPolicy:
     def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
         snapshots = self._directory.snapshots
         through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))
+        checkpoints = self._directory.checkpoints
+        if through > (durable := checkpoints.durable.description.applied.index):
+            checkpoints.request_if_changed()
+            through = durable
         if self._sending_index is not None and not admission.space.wanted:
             # Keep the entries that the receiver needs after its snapshot. Once writes have to wait
             # for space, they take priority and the receiver gets another snapshot.

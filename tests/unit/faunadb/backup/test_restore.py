@@ -16,7 +16,6 @@ from faunadb.backup.restore import (
     Restorer,
     RestoreResult,
 )
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.directory import DataDirectory, ExpectedIdentity, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -90,7 +89,7 @@ def describe(reader: Reader) -> Description:
     )
 
 
-def open_member(files: Files, engines: Engines, boot: Boot) -> DataDirectory | None:
+def open_member(files: Files, engines: Engines) -> DataDirectory | None:
     """Open the directory as `faunadb serve` would."""
     expected = ExpectedIdentity(
         OPTIONS.cluster_id, MemberId(OPTIONS.member_id), OPTIONS.incarnation
@@ -99,7 +98,6 @@ def open_member(files: Files, engines: Engines, boot: Boot) -> DataDirectory | N
         files,
         engines,
         expected,
-        boot=boot,
         describe=describe,
         random_bytes=Random(7).randbytes,
         pause=lambda: None,
@@ -147,8 +145,8 @@ def test_restored_directory_opens_as_an_ordinary_member() -> None:
         result.index,
         result.txn_ts,
     )
-    check_member(open_member(disk, SimEngines(disk), disk.boot), result)
-    assert ["IDENTITY", "RESTORED"] == [n for n in disk.list("") if n.isupper()]
+    check_member(open_member(disk, SimEngines(disk)), result)
+    assert ["CHECKPOINT", "IDENTITY", "RESTORED"] == [n for n in disk.list("") if n.isupper()]
 
 
 def count_operations() -> int:
@@ -186,14 +184,14 @@ def test_retry_completes_restore_after_fault_at_any_step(kind: str, restart: str
         result = restore(disk, SimEngines(disk), seed=2)
         if restart == "power":
             disk.lose_power()
-        check_member(open_member(disk, SimEngines(disk), disk.boot), result)
+        check_member(open_member(disk, SimEngines(disk)), result)
 
 
 def check_not_empty(disk: SimDisk) -> None:
     """Assert that a directory with an unfinished restore cannot be opened."""
     if read_identity(disk) is None and "RESTORING" in disk.list(""):
         with pytest.raises(Corrupt, match="restore"):
-            open_member(disk, SimEngines(disk), disk.boot)
+            open_member(disk, SimEngines(disk))
 
 
 def test_retry_completes_restore_after_fault_on_real_files(tmp_path: Path) -> None:
@@ -211,7 +209,7 @@ def test_retry_completes_restore_after_fault_on_real_files(tmp_path: Path) -> No
         files.close()
         files = FailingFiles(root)
         result = restore(files, LmdbEngines(root), seed=2)
-        directory = open_member(files, LmdbEngines(root), Boot("boot", "pod"))
+        directory = open_member(files, LmdbEngines(root))
         check_member(directory, result)
         assert directory is not None
         directory.close()
@@ -279,7 +277,7 @@ def test_unfinished_restore_can_be_replaced_by_another() -> None:
         restorer.run(MANIFEST, batches()[:-1])
     assert "IDENTITY" not in disk.list("")
     result = restore(disk, SimEngines(disk), seed=3)
-    check_member(open_member(disk, SimEngines(disk), disk.boot), result)
+    check_member(open_member(disk, SimEngines(disk)), result)
 
 
 def test_restored_state_with_wrong_hash_is_rejected() -> None:
@@ -304,7 +302,7 @@ def test_archived_entries_are_replayed_on_top_of_the_backup() -> None:
     result = make_restorer(disk, SimEngines(disk)).run(base, [state_pairs(base_state)], replay)
 
     assert (MANIFEST.state_hash, MANIFEST.index) == (result.state_hash, result.index)
-    check_member(open_member(disk, SimEngines(disk), disk.boot), result)
+    check_member(open_member(disk, SimEngines(disk)), result)
 
 
 def test_archived_configuration_entry_is_ignored() -> None:
@@ -316,7 +314,7 @@ def test_archived_configuration_entry_is_ignored() -> None:
 
     disk = SimDisk(Random(1))
     make_restorer(disk, SimEngines(disk)).run(MANIFEST, batches(), replay)
-    directory = open_member(disk, SimEngines(disk), disk.boot)
+    directory = open_member(disk, SimEngines(disk))
 
     assert directory is not None
     assert directory.recovered.snapshot is not None

@@ -8,14 +8,12 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.crash_marker import CRASHED
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngine, LmdbEngines
 from faunadb.errors import Corrupt
 from support.disk.member import StoredMember
 
-BOOT = Boot("one boot", "pod")
 CRASH_SCRIPT = """
 import os, pathlib, signal, sys
 from faunadb.disk.crash_marker import enable_crash_marker
@@ -28,7 +26,7 @@ os.kill(os.getpid(), getattr(signal, sys.argv[2]))
 def member(tmp_path: Path) -> Iterator[StoredMember]:
     """Provide a member on real files that has applied entries and then crashed."""
     files = DirectoryFiles(tmp_path)
-    member = StoredMember(files, LmdbEngines(tmp_path), lambda: BOOT, Random(1))
+    member = StoredMember(files, LmdbEngines(tmp_path), Random(1))
     member.open()
     member.vote()
     member.append(5)
@@ -69,7 +67,7 @@ def test_state_is_rebuilt_after_fatal_signal(
 def test_state_that_cannot_be_opened_is_rebuilt(member: StoredMember, tmp_path: Path) -> None:
     """The log and the snapshot hold all the data, so startup succeeds."""
     data = next(tmp_path.glob("state-*/data.mdb"))
-    data.write_bytes(bytes(8192) + data.read_bytes()[8192:])
+    data.write_bytes(data.read_bytes()[:8192])
 
     notes = member.open().notes
     member.crash()

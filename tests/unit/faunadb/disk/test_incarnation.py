@@ -65,7 +65,6 @@ def open_as(
         disk,
         SimEngines(disk),
         ExpectedIdentity(CLUSTER, MemberId(1), incarnation),
-        boot=disk.boot,
         describe=describe,
         random_bytes=(rng or Random(5)).randbytes,
         pause=lambda: None,

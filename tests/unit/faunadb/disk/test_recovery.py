@@ -10,18 +10,18 @@ from random import Random
 import msgspec
 import pytest
 
+from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.directory import ExpectedIdentity, open_data_directory
 from faunadb.disk.identity import write_identity
 from faunadb.disk.marker_files import MARKER_BYTES_MAX, decode_marker, encode_marker, write_synced
-from faunadb.disk.snapshots import MANIFEST, encode_manifest
+from faunadb.disk.snapshots import MANIFEST, Manifest, encode_manifest
 from faunadb.disk.space import MIB
-from faunadb.disk.state_dirs import ValidMarker
 from faunadb.disk.wal.writer import segment_path
 from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import HardState, Index, MemberId, Term
 from faunadb.raft.events import Write
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.member import CLUSTER, LIMITS, Storage, describe, entry
+from faunadb_sim.disk import PowerLossOdds, SimDisk, SimEngines
+from support.disk.member import CLUSTER, LIMITS, LogModel, Storage, describe, describe_pairs, entry
 
 
 class UnrelatedStruct(msgspec.Struct):
@@ -53,6 +53,12 @@ def crash(storage: Storage, *, power: bool = False) -> None:
         storage.disk.crash_process()
 
 
+def lose_state(storage: Storage) -> None:
+    """Stop as a member does that has found damage in its state."""
+    storage.opened.invalidate_state()
+    crash(storage, power=True)
+
+
 def corruption_reason(storage: Storage) -> str:
     """Open the directory, expect `Corrupt`, and return its reason."""
     with pytest.raises(Corrupt) as caught:
@@ -78,6 +84,7 @@ def test_trusted_state_beyond_log_end_is_corruption(storage: Storage) -> None:
     storage.append(1)
     storage.append(1)
     storage.apply(2)
+    storage.checkpoint()
     corrupt_tail(storage)
     crash(storage)
 
@@ -97,7 +104,7 @@ def test_local_snapshot_beyond_log_end_is_corruption(storage: Storage) -> None:
 
 
 def test_torn_tail_after_clean_shutdown_is_corruption(storage: Storage) -> None:
-    """The CLEAN marker records the exact end of the log."""
+    """The last checkpoint records the exact end of the log."""
     storage.append(1)
     storage.append(1)
     position = storage.opened.wal.position()
@@ -120,9 +127,10 @@ def test_snapshot_that_contradicts_the_log_is_corruption(storage: Storage) -> No
 
 
 def test_state_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
-    """The trusted state applied a different entry than the log holds at that index."""
+    """The checkpoint has a different entry than the log holds at that index."""
     storage.append(2)
     storage.apply(2)
+    storage.checkpoint()
     storage.opened.wal.write([Write(storage.token(), None, Index(2), (entry(2, 3),))])
     storage.opened.wal.sync()
     crash(storage)
@@ -144,7 +152,7 @@ def test_compacted_log_without_snapshot_is_corruption(storage: Storage) -> None:
         storage.commit_and_apply()
         storage.snapshot()
     assert storage.opened.snapshots.compaction_index() > 0
-    crash(storage)
+    lose_state(storage)
     for snapshot in [name for name in storage.disk.list("") if name.startswith("snap-")]:
         storage.disk.remove(snapshot)
 
@@ -162,33 +170,85 @@ def compact_log(storage: Storage) -> None:
         storage.snapshot()
 
 
-def test_state_is_kept_after_process_crash(storage: Storage) -> None:
-    """The VALID marker is from this boot, so the page cache still holds every commit."""
+@pytest.mark.parametrize("power", [False, True])
+def test_state_returns_to_its_checkpoint_after_a_crash(storage: Storage, power: bool) -> None:
     storage.append(4)
+    storage.apply(2)
+    storage.checkpoint()
     storage.apply(4)
-    crash(storage)
+    crash(storage, power=power)
 
     storage.open()
 
-    assert 4 == storage.opened.recovered.state_applied.index
+    assert 2 == storage.opened.recovered.state_applied.index
     assert () == storage.opened.notes
+    assert ["state-1"] == [n for n in storage.disk.list("") if n.startswith("state")]
 
 
-def test_state_is_rebuilt_after_power_loss(storage: Storage) -> None:
-    """A VALID marker from another boot is not trusted."""
+def test_previous_checkpoint_is_intact_until_the_next_is_durable(storage: Storage) -> None:
     storage.append(4)
+    storage.apply(1)
+    storage.checkpoint()
+    storage.opened.checkpoints.run = lambda _work, _done: None
+    storage.apply(2)
+    storage.checkpoint()
     storage.apply(4)
     crash(storage, power=True)
 
-    storage.open()
+    assert 1 == storage.open().recovered.state_applied.index
 
-    assert 0 == storage.opened.recovered.state_applied.index
-    assert 4 == storage.opened.recovered.entries[-1].index
-    assert ["state-2"] == [n for n in storage.disk.list("") if n.startswith("state")]
+
+def test_start_makes_the_checkpoint_that_it_read_durable() -> None:
+    """The rename of CHECKPOINT was not synced. The previous checkpoint has no pin any more."""
+    storage = Storage(SimDisk(Random(7), odds=PowerLossOdds(name_survives=0)), Random(7))
+    storage.open()
+    storage.append(4)
+    storage.apply(2)
+
+    def fail(_: int, operation: str, _path: str) -> None:
+        if operation == "fsync_directory":
+            raise OSError(errno.EIO, "no")
+
+    storage.disk.plan = fail
+    with pytest.raises(OSError, match="no"):
+        storage.checkpoint()
+    crash(storage)
+    storage.open()
+    storage.apply(4)
+    crash(storage, power=True)
+
+    assert 2 == storage.open().recovered.state_applied.index
+
+
+def test_replaced_state_is_kept_until_the_new_one_has_a_checkpoint(storage: Storage) -> None:
+    storage.opened.swap_state(storage.opened.create_state())
+    storage.opened.remove_old()
+    assert "state-1" in storage.disk.list("")
+    storage.checkpoint()
+    storage.opened.remove_old()
+    assert "state-1" not in storage.disk.list("")
+
+
+def test_log_is_restarted_after_a_checkpoint_that_was_received(storage: Storage) -> None:
+    """The mark is then removed, so that it cannot hide a later loss of the log."""
+    storage.append(2)
+    at, built = entry(9).id, storage.opened.create_state()
+    with built.engine.write() as writer:
+        writer.put_many([(b"k%06d" % index, b"") for index in range(9)] + describe_pairs(at))
+    storage.opened.swap_state(built)
+    storage.opened.checkpoints.is_received = True
+    storage.checkpoint()
+    storage.pending = (LogModel(at, (), HardState(Term(1))),)
+    crash(storage, power=True)
+
+    recovered = storage.open().recovered
+
+    assert (at, ()) == (recovered.state_applied, recovered.entries)
+    assert not read_checkpoint(storage.disk).is_received
 
 
 def test_state_is_kept_after_clean_shutdown_and_power_loss(storage: Storage) -> None:
-    """CLEAN is written after a full sync, and removed before the next write."""
+    """The record of the clean shutdown is removed before the next write."""
     storage.append(4)
     storage.apply(4)
     storage.stop()
@@ -197,13 +257,13 @@ def test_state_is_kept_after_clean_shutdown_and_power_loss(storage: Storage) -> 
     storage.open()
 
     assert 4 == storage.opened.recovered.state_applied.index
-    assert ["VALID"] == [n for n in storage.disk.list("state-1") if n in {"VALID", "CLEAN"}]
+    assert read_checkpoint(storage.disk).log_end is None
 
 
 def test_invalidated_state_is_rebuilt(storage: Storage) -> None:
-    """After a failed sync, even the page cache cannot be trusted."""
     storage.append(4)
     storage.apply(4)
+    storage.checkpoint()
     storage.opened.invalidate_state()
     crash(storage)
 
@@ -218,7 +278,7 @@ def test_older_snapshot_is_used_if_newest_is_corrupt(storage: Storage, part: str
     compact_log(storage)
     older, newest = storage.opened.snapshots.all()
     storage.disk.flip_bit(f"{newest.path}/{part}", 40)
-    crash(storage, power=True)
+    lose_state(storage)
 
     storage.open()
 
@@ -232,7 +292,7 @@ def test_compacted_log_with_two_corrupt_snapshots_is_corruption(storage: Storage
     compact_log(storage)
     for snapshot in storage.opened.snapshots.all():
         storage.disk.flip_bit(f"{snapshot.path}/data.mdb", 40)
-    crash(storage, power=True)
+    lose_state(storage)
 
     assert "snapshot" == corruption_reason(storage)
 
@@ -247,7 +307,7 @@ def test_older_snapshot_is_not_dropped_if_newest_is_corrupt(storage: Storage) ->
 
     assert not storage.opened.snapshots.drop_older()
     assert (older,) == storage.opened.snapshots.all()
-    crash(storage, power=True)
+    lose_state(storage)
     assert storage.open().recovered.state_applied.index >= older.id.index
 
 
@@ -285,7 +345,6 @@ def open_at(disk: SimDisk, expected: ExpectedIdentity | None) -> object:
         disk,
         SimEngines(disk),
         expected,
-        boot=disk.boot,
         describe=describe,
         random_bytes=Random(1).randbytes,
         pause=lambda: None,
@@ -411,29 +470,27 @@ def test_oversized_marker_file_is_not_read(storage: Storage) -> None:
     """A corrupt marker must not make startup read an unlimited amount into memory."""
     storage.append(1)
     storage.apply(1)
-    file = storage.disk.open("state-1/VALID")
+    file = storage.disk.open("CHECKPOINT")
     file.truncate(MARKER_BYTES_MAX + 1)
     crash(storage)
 
-    storage.open()
-
-    assert 0 == storage.opened.recovered.state_applied.index
+    assert "checkpoint" == corruption_reason(storage)
 
 
 @pytest.mark.parametrize(
     "block",
     [
-        encode_marker(b"FaunaVAL", UnrelatedStruct(1))[:-1],
-        encode_marker(b"FaunaCLN", UnrelatedStruct(1)),
-        encode_marker(b"FaunaVAL", UnrelatedStruct(1)),
-        b"FaunaVAL\x02\x00" + bytes(20),
+        encode_marker(b"FaunaSNP", UnrelatedStruct(1))[:-1],
+        encode_marker(b"FaunaCKP", UnrelatedStruct(1)),
+        encode_marker(b"FaunaSNP", UnrelatedStruct(1)),
+        b"FaunaSNP\x02\x00" + bytes(20),
         b"",
     ],
 )
 def test_invalid_marker_file_is_malformed(block: bytes) -> None:
     """The file is truncated, or has the wrong magic, body or version."""
     with pytest.raises(Malformed):
-        decode_marker(b"FaunaVAL", ValidMarker, block)
+        decode_marker(b"FaunaSNP", Manifest, block)
 
 
 def test_interrupted_rebuilds_do_not_accumulate_states(storage: Storage) -> None:
@@ -446,6 +503,7 @@ def test_interrupted_rebuilds_do_not_accumulate_states(storage: Storage) -> None
         if operation == "pwrite" and path.endswith("data.mdb"):
             raise InterruptedError
 
+    lose_state(storage)
     for _ in range(4):
         crash(storage, power=True)
         storage.disk.plan = interrupt_copy
@@ -468,7 +526,7 @@ def test_unreadable_newest_snapshot_is_discarded(storage: Storage) -> None:
         storage.snapshot()
     newest = storage.opened.snapshots.newest()
     assert newest is not None
-    crash(storage, power=True)
+    lose_state(storage)
 
     def fail(_number: int, operation: str, path: str) -> None:
         if (operation, path) == ("pread", newest.data_path):

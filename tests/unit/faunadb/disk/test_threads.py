@@ -1,8 +1,9 @@
-"""Tests of the WAL writer and flusher threads, the real file system layer and boot IDs.
+"""Tests of the WAL writer and checkpoint threads, and of the real file system layer.
 
 "Safety rule" refers to docs/internals/safety.md.
 """
 
+import asyncio
 import errno
 import multiprocessing
 import os
@@ -13,18 +14,18 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import Boot, current_boot
+from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
-from faunadb.disk.flusher import Flusher
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.ports import CopyAborted, Engine
+from faunadb.disk.ports import CopyAborted
 from faunadb.disk.wal import writer_thread
 from faunadb.disk.wal.writer import PAGE_BYTES, PREALLOCATED, WalLimits, segment_path
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.raft.events import Token, Write
+from faunadb.server.storage import checkpoint_thread
 from faunadb_sim.disk import SimDisk
 from support.disk.member import CLUSTER, SALT, Storage, describe, describe_pairs, entry
 
@@ -71,7 +72,6 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         files,
         LmdbEngines(files.root, map_bytes=1 << 28),
         None,
-        boot=Boot("boot", "pod"),
         describe=describe,
         random_bytes=os.urandom,
         pause=lambda: None,
@@ -133,6 +133,7 @@ def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
         assert directory.snapshots.take(directory.engine) is not None
         assert directory.snapshots.take(directory.engine) is None
     assert 300 == directory.snapshots.compaction_index()
+    directory.checkpoints.request()
     bytes_before = directory.wal.total_bytes()
     log.compact(directory.snapshots.compaction_index())
     log.submit(append(401))
@@ -235,73 +236,42 @@ def test_failed_preallocation_is_fatal() -> None:
     assert isinstance(recorder.fatal[0], OSError)
 
 
-class _BusyEngine:
-    """An engine whose count of written bytes grows on every call."""
+@pytest.mark.parametrize("fails", [False, True])
+def test_checkpoint_is_taken_on_time_and_never_retried(
+    monkeypatch: pytest.MonkeyPatch, fails: bool
+) -> None:
+    """After a failed sync, a second one would succeed without writing the pages."""
+    monkeypatch.setattr(checkpoint_thread, "INTERVAL_S", 0.001)
+    storage, fatal, syncs = Storage(SimDisk(Random(1)), Random(1)), list[BaseException](), []
+    checkpoints = storage.open().checkpoints
+    storage.append(1)
+    storage.apply(1)
 
-    def __init__(self, fails: bool) -> None:
-        self.fails, self.synced, self.written = fails, 0, 0
+    def plan(_: int, operation: str, _path: str) -> None:
+        if operation == "force_sync":
+            syncs.append(threading.current_thread())
+            if fails:
+                raise OSError(errno.EIO, "no")
 
-    def written_bytes(self) -> int:
-        self.written += 10
-        return self.written
+    async def run() -> None:
+        thread = checkpoint_thread.CheckpointThread(checkpoints, run_now, fatal.append)
+        async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as group:
+            timer = group.create_task(thread.run())
+            while not (fatal or checkpoints.durable.description.applied.index):  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+            await asyncio.sleep(0.01)
+            timer.cancel()
+        thread.close()
 
-    def force_sync(self) -> None:
-        if self.fails:
-            raise OSError(errno.EIO, "no")
-        self.synced += 1
+    storage.disk.plan = plan
+    asyncio.run(run())
 
-
-@pytest.mark.parametrize(("interval_s", "dirty"), [(0.01, 1 << 30), (0.05, 1)])
-def test_flusher_syncs_on_time_or_byte_limit(interval_s: float, dirty: int) -> None:
-    """It does not sync while it is paused."""
-    engine = _BusyEngine(fails=False)
-    flusher = Flusher(
-        lambda: _as_engine(engine),
-        lambda: None,
-        lambda _: None,
-        interval_s=interval_s,
-        dirty_bytes_max=dirty,
-    )
-    done = threading.Event()
-    for _ in range(HANG_S * 100):
-        if flusher.syncs >= 2:
-            break
-        done.wait(0.01)
-    with flusher.paused():
-        before = engine.synced
-        done.wait(0.05)
-        assert before == engine.synced
-    flusher.stop()
-
-    assert flusher.syncs >= 2
+    assert [False] == [thread is threading.current_thread() for thread in syncs]
+    assert fails == bool(fatal)
+    assert (0 if fails else 1) == read_checkpoint(storage.disk).description.applied.index
 
 
-def test_failed_state_sync_invalidates_state_before_exit() -> None:
-    """The VALID marker must be removed before the process exits (safety rule 18)."""
-    calls: list[str] = []
-    ended = threading.Event()
-
-    def fatal(error: BaseException) -> None:
-        calls.append(type(error).__name__)
-        ended.set()
-
-    flusher = Flusher(
-        lambda: _as_engine(_BusyEngine(fails=True)),
-        lambda: calls.append("invalidate"),
-        fatal,
-        interval_s=0.01,
-    )
-    assert ended.wait(HANG_S)
-    flusher.stop()
-
-    assert ["invalidate", "OSError"] == calls
-
-
-def _as_engine(engine: object) -> Engine:
-    return engine  # type: ignore[return-value]
-
-
-# ---------------------------------------------------------------- directory and boot
+# ---------------------------------------------------------------- the directory
 
 
 def _try_to_open(root: str) -> None:
@@ -358,40 +328,13 @@ def test_directory_files_implements_the_files_interface(tmp_path: Path) -> None:
     files.close()
 
 
-def test_boot_is_stable_until_kernel_pod_or_nonce_changes(tmp_path: Path) -> None:
-    boot_id = tmp_path / "boot_id"
-    boot_id.write_text("one\n")
-    memory = tmp_path / "shm"
-    memory.mkdir()
-    first = current_boot(None, boot_id=boot_id, shared_memory=memory)
-    assert first == current_boot(None, boot_id=boot_id, shared_memory=memory)
-    assert Boot("one", "uid") == current_boot("uid", boot_id=boot_id, shared_memory=memory)
-    boot_id.write_text("two\n")
-    assert first != current_boot(None, boot_id=boot_id, shared_memory=memory)
-    other = tmp_path / "other"
-    other.mkdir()
-    assert first.pod != current_boot(None, boot_id=boot_id, shared_memory=other).pod
-
-
-def test_every_start_is_a_new_boot_without_usable_nonce(tmp_path: Path) -> None:
-    """An unnecessary rebuild is cheap, but trusting a stale state is not safe."""
-    missing = tmp_path / "nowhere"
-    first = current_boot(None, boot_id=missing, shared_memory=missing)
-    assert first != current_boot(None, boot_id=missing, shared_memory=missing)
-    nonce_file = tmp_path / f"faunadb-boot-{os.geteuid()}"
-    nonce_file.symlink_to("/etc/hostname")
-    assert first.pod != current_boot(None, boot_id=missing, shared_memory=tmp_path).pod
-    nonce_file.unlink()
-    nonce_file.mkdir()
-    assert current_boot(None, shared_memory=tmp_path) != current_boot(None, shared_memory=tmp_path)
-
-
 def test_snapshot_is_aborted_on_shutdown() -> None:
     """It could outlast the shutdown grace period. It is taken again after the restart."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     first = storage.open()
     storage.append(6)
     storage.commit_and_apply()
+    storage.checkpoint()
     first.snapshots.stop()
     with pytest.raises(CopyAborted):
         first.snapshots.take(first.engine)

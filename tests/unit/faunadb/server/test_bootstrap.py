@@ -26,7 +26,6 @@ def settings(tmp_path: Path) -> MemberSettings:
         member_id=MemberId(4),
         name="orders-4",
         client_listen=Address("127.0.0.1", 0),
-        pod_uid="pod",
     )
 
 

@@ -44,6 +44,7 @@ EMPTY_VOLUME = "its volume is empty"
 CORRUPTION_REASONS = frozenset(
     {
         "chain",
+        "checkpoint",
         "frame",
         "gap",
         "header",

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.disk.marker_files import decode_marker
+from faunadb.disk.checkpoint import Checkpoint
+from faunadb.disk.marker_files import decode_marker, decode_redundant_marker
 from faunadb.disk.snapshots import Manifest, decode_manifest
-from faunadb.disk.state_dirs import CleanMarker, ValidMarker
 from faunadb.disk.wal.format import (
     FRAME_HEADER_BYTES,
     HEADER_BYTES,
@@ -181,8 +181,7 @@ def test_decoders_raise_only_malformed() -> None:
         decode_data,
         decode_mirror,
         decode_manifest,
-        lambda block: decode_marker(b"FaunaVAL", ValidMarker, block),
-        lambda block: decode_marker(b"FaunaCLN", CleanMarker, block),
+        lambda block: decode_redundant_marker(b"FaunaCKP", Checkpoint, block),
         lambda block: decode_marker(b"FaunaSNP", Manifest, block),
         lambda block: list(find_frames(block, 0, SEED, 0)),
     ]

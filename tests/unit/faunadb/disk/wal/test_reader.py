@@ -5,7 +5,6 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.wal import reader
@@ -239,9 +238,7 @@ def test_compaction_during_read_returns_no_truncated_entries() -> None:
 def test_idle_cursor_keeps_no_file_open(tmp_path: Path) -> None:
     """An open descriptor would keep a deleted segment's disk space in use until the next read."""
     files = DirectoryFiles(tmp_path)
-    storage = StoredMember(
-        files, LmdbEngines(tmp_path, map_bytes=1 << 30), lambda: Boot("a", "b"), Random(1)
-    )
+    storage = StoredMember(files, LmdbEngines(tmp_path, map_bytes=1 << 30), Random(1))
     storage.open()
     for _ in range(3):
         storage.append(1, large=APPEND_BYTES_MAX * 2 // 3)

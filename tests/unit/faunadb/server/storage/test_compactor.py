@@ -26,6 +26,7 @@ def filled_storage() -> Storage:
     storage.open()
     storage.append(20)
     storage.commit_and_apply()
+    storage.checkpoint()
     return storage
 
 
@@ -37,13 +38,14 @@ def start(storage: Storage) -> tuple[Compactor, Iterator[Step]]:
 def finish(storage: Storage, steps: Iterator[Step]) -> None:
     for step in steps:
         if step is Pause.SWITCHED:
+            storage.checkpoint()
             storage.opened.remove_old()
         elif step is not Pause.YIELD:
             step()
 
 
 def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
-    rng, state = Random(1), LiveState(LmdbEngine(tmp_path, "old"))
+    rng, state = Random(1), LiveState(LmdbEngine(tmp_path, "old"), 1)
     keys = [b"%05d" % number for number in range(2000)]
     with state.write() as writer:
         writer.put_many((key, bytes(500)) for key in keys)
@@ -62,7 +64,6 @@ def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("loses_power", [False, True])
 def test_crash_at_any_step_of_a_compaction_leaves_a_complete_state(loses_power: bool) -> None:
-    """After a process crash the state is also reused, not rebuilt."""
     for operation in count(1):
         storage = filled_storage()
         expected, last = pairs_of(storage.opened.state), storage.disk.operations + operation
@@ -80,7 +81,8 @@ def test_crash_at_any_step_of_a_compaction_leaves_a_complete_state(loses_power: 
             break
         state = storage.open().state  # checks the state against the log
 
-        assert loses_power or expected == pairs_of(state)
+        assert expected == pairs_of(state)
+        assert () == storage.opened.notes
         assert 1 == sum(name.startswith("state-") for name in storage.disk.list(""))
     assert operation > 5
 

@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 
-from faunadb.disk.flusher import Flusher
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import TAKING, Snapshot
@@ -85,10 +84,6 @@ class Harness:
         self.transfers: list[tuple[MemberId, Snapshot]] = []
         self.events = 0
         self.fatal: list[BaseException] = []
-        flusher = Flusher(
-            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal.append
-        )
-        self.flusher = flusher
 
         async def transfer(to: MemberId, snapshot: Snapshot) -> bool:
             assert to == self.manager.sending
@@ -102,7 +97,6 @@ class Harness:
             self.directory,
             self.disk,
             self.log,
-            flusher,
             transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
             verify_hash=lambda _start, _end: True,
@@ -118,6 +112,7 @@ class Harness:
         for _ in range(count):
             self.storage.append(1)
             self.storage.commit_and_apply()
+        self.storage.checkpoint()
 
     def set_free_space(self, free_bytes: int) -> None:
         self.disk.capacity_bytes = PLENTY_BYTES
@@ -181,7 +176,6 @@ async def running(harness: Harness) -> AsyncIterator[Harness]:
             yield harness
             task.cancel()
     finally:
-        harness.flusher.stop()
         assert not harness.fatal
 
 
@@ -217,6 +211,22 @@ def test_snapshot_is_taken_after_enough_writes() -> None:
     asyncio.run(run())
 
 
+def test_log_is_not_compacted_beyond_the_checkpoint() -> None:
+    """A restart replays the log from there (safety rule 16)."""
+    harness, steps = Harness(), list[Callable[[], None]]()
+    checkpoints, durable = harness.directory.checkpoints, harness.storage.applied
+    checkpoints.run = lambda work, done: steps.extend((work, done))
+    for _ in range(2):
+        harness.apply_writes()
+        harness.manager.policy.take()
+    harness.tick(may_start=False)
+    while steps:
+        steps.pop(0)()
+    harness.tick(may_start=False)
+
+    assert [durable, harness.indexes[0]] == harness.log.compactions
+
+
 def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
     """Such a tick still sees the log size that made the running snapshot due."""
 
@@ -241,6 +251,7 @@ def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
             read=engine.read,
             usage=engine.usage,
             written_bytes=engine.written_bytes,
+            page_bytes=engine.page_bytes,
         )
         harness.directory.state.engine = slow
         async with running(harness):
@@ -508,7 +519,6 @@ def test_send_fails_when_the_queue_is_full() -> None:
         for _ in range(65):
             harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
         assert [False] == results
-        harness.flusher.stop()
 
     asyncio.run(run())
 
@@ -586,7 +596,6 @@ def test_scrubber_scans_the_state_repeatedly() -> None:
         task = asyncio.create_task(scrubber.run(executor))
         await until(lambda: scrubber.completed_scans >= 3)
         task.cancel()
-        harness.flusher.stop()
 
     asyncio.run(run())
 
@@ -600,7 +609,6 @@ def test_checksum_mismatch_in_the_state_is_fatal() -> None:
 
     async def run() -> None:
         harness = Harness()
-        harness.flusher.stop()
         harness.directory.state.engine = CorruptEngine()  # type: ignore[assignment]
         task = asyncio.create_task(harness.manager.run())
         await until(lambda: harness.fatal)

@@ -1,0 +1,169 @@
+"""Checkpoints, which keep one version of the state intact on disk while commits are not synced.
+
+A checkpoint has three steps (safety rule 16 in docs/internals/safety.md):
+
+1. On the thread that commits, pin the state. No later commit overwrites a pinned page.
+2. On the checkpoint thread, sync the data file and then replace the CHECKPOINT file.
+3. On the thread that commits, release the previous pin.
+
+Every start returns to the checkpoint that the file names, and replays the log from there.
+
+Invariants:
+- The durable checkpoint is pinned whenever its state is written.
+- One checkpoint runs at a time. A failed one never ends, so its sync is never retried.
+"""
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from faunadb.disk.live_state import LiveState
+from faunadb.disk.marker_files import (
+    decode_redundant_marker,
+    encode_redundant_marker,
+    read_small_file,
+    replace_atomically,
+)
+from faunadb.disk.ports import Describe, Description, Engine, Pin, StateImage
+from faunadb.disk.state_dirs import state_path
+from faunadb.disk.wal.writer import WalPosition
+from faunadb.errors import Corrupt, Malformed
+from faunadb.ports import Files
+
+NAME = "CHECKPOINT"
+MAGIC = b"FaunaCKP"
+INTERVAL_S = 10.0  # the longest time for which a changed state has no new checkpoint
+BEHIND_FACTOR = 4  # commits wait once this many checkpoints' worth of pages are not durable
+
+Callback = Callable[[], None]
+Runner = Callable[[Callback, Callback], None]
+"""Runs blocking work on the checkpoint thread, and then a callback on the thread that commits.
+
+An exception from either must end the process.
+"""
+
+
+class Checkpoint(msgspec.Struct, frozen=True):
+    """The contents of the CHECKPOINT file."""
+
+    state: int = 0  # the number of the state directory, or 0 if the member has no state
+    image: StateImage = StateImage()
+    description: Description = Description()  # it remains when the state is deleted
+    is_received: bool = False  # the log may not have been restarted after the applied entry yet
+    log_end: WalPosition | None = None  # set by a clean shutdown
+
+
+def read_checkpoint(files: Files) -> Checkpoint:
+    """Return the checkpoint, which names no state if there is no file. Raises `Corrupt`."""
+    try:
+        return decode_redundant_marker(MAGIC, Checkpoint, read_small_file(files, NAME))
+    except FileNotFoundError:
+        return Checkpoint()
+    except Malformed as error:
+        raise Corrupt("checkpoint", f"both copies in {NAME} are damaged: {error}") from error
+
+
+def write_checkpoint(files: Files, checkpoint: Checkpoint) -> None:
+    """Replace the CHECKPOINT file. The state that it names must be durable."""
+    replace_atomically(files, "", NAME, encode_redundant_marker(MAGIC, checkpoint))
+
+
+def _run_now(work: Callback, done: Callback) -> None:
+    work()
+    done()
+
+
+class Checkpointer:
+    """Takes the checkpoints of `state`, one whenever `due_bytes` of pages have been written.
+
+    The constructor takes the first one, and blocks. So do all later ones until `run` is replaced.
+    All methods must be called on the thread that commits.
+    """
+
+    def __init__(
+        self,
+        files: Files,
+        state: LiveState,
+        describe: Describe,
+        *,
+        due_bytes: int,
+        is_received: bool = False,
+    ) -> None:
+        self._files, self._state, self._describe = files, state, describe
+        self._due_bytes = due_bytes
+        self.run: Runner = _run_now
+        self.is_received = is_received  # the mark for the checkpoints that begin from now on
+        self.durable = Checkpoint()
+        self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
+        self._pins: list[Pin] = []  # of the durable checkpoint and the running one
+        self._is_running = False
+        self._requests: list[Callback] = []  # they wait for a checkpoint that has not begun
+        self._begin()
+        state.on_commit = self._begin_if_due
+
+    def is_behind(self) -> bool:
+        """Return whether the disk is so slow that no further transaction should begin."""
+        return self._unsynced_bytes() >= BEHIND_FACTOR * self._due_bytes
+
+    def request(self, done: Callback = lambda: None) -> None:
+        """Call `done` once a checkpoint of everything committed so far is durable."""
+        self._requests.append(done)
+        self._begin_if_due()
+
+    def request_if_changed(self) -> None:
+        """Begin a checkpoint if there are commits since the last one, and none is running."""
+        if self._unsynced_bytes() and not self._is_running:
+            self._begin()
+
+    def take_last(self, log_end: WalPosition) -> None:
+        """Take the checkpoint of a clean shutdown. The checkpoint thread must have stopped."""
+        self._store(self._state.engine, self._pin(log_end))
+
+    def close(self) -> None:
+        """Release the pins. The state must not be written afterwards."""
+        while self._pins:
+            self._pins.pop().release()
+
+    def _unsynced_bytes(self) -> int:
+        return self._state.page_bytes() - self._durable_page_bytes
+
+    def _begin_if_due(self) -> None:
+        if not self._is_running and (self._requests or self._unsynced_bytes() >= self._due_bytes):
+            self._begin()
+
+    def _begin(self) -> None:
+        self._is_running = True
+        checkpoint, requests, self._requests = self._pin(None), self._requests, []
+        self.run(
+            partial(self._store, self._state.engine, checkpoint),
+            partial(self._finish, checkpoint, self._state.page_bytes(), requests),
+        )
+
+    def _pin(self, log_end: WalPosition | None) -> Checkpoint:
+        state = self._state
+        with state.read() as reader:
+            description = self._describe(reader)
+        self._pins.append(pin := state.engine.pin())
+        return Checkpoint(state.number, pin.image, description, self.is_received, log_end)
+
+    def _store(self, engine: Engine, checkpoint: Checkpoint) -> None:
+        engine.force_sync()
+        if checkpoint.state != self.durable.state:
+            self._files.fsync_directory(state_path(checkpoint.state))
+            self._files.fsync_directory("")
+        write_checkpoint(self._files, checkpoint)
+
+    def _finish(self, checkpoint: Checkpoint, page_bytes: int, requests: list[Callback]) -> None:
+        if not all(pin.is_held() for pin in self._pins):
+            raise Corrupt(
+                "state",
+                "another process has cleared the reader that protects the checkpoint;"
+                " do not open the state of a running member with LMDB tools",
+            )
+        while len(self._pins) > 1:
+            self._pins.pop(0).release()
+        self.durable, self._durable_page_bytes, self._is_running = checkpoint, page_bytes, False
+        for done in requests:
+            done()
+        self._begin_if_due()
