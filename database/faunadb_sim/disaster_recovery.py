@@ -132,7 +132,6 @@ class Backup:
             options,
             random_bytes=scheduler.rng.randbytes,
             created_us=0,
-            pause=lambda: None,
             limits=LIMITS,
         )
         return restorer.find_completed() or restorer.run(self._manifest, self._pairs())

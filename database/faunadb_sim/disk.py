@@ -559,7 +559,8 @@ class SimEngine:
         file.pwrite(block, 0)
 
     def close(self) -> None:
-        assert not self._readers, "a reader outlives its state"
+        pins, self._state.pins = self._state.pins, []  # as in LMDB, they end with the engine
+        assert sum(self._readers.values()) <= len(pins), "a reader outlives its state"
 
     def begin_read(self) -> _Pairs:
         pairs = self._state.pairs
@@ -617,6 +618,8 @@ class SimEngines:
         return len(self._load(path).keys)
 
     def _load(self, path: str) -> _Pairs:
+        if path in self._disk.states:
+            return self._disk.states[path].pairs
         try:
             file = self._disk.open(f"{path}/{DATA_NAME}")
         except FileNotFoundError:

@@ -414,7 +414,7 @@ class Host:
             self.disk,
             ExpectedIdentity(CLUSTER, self.id, number),
             number - 1,
-            open_as=self._open_as,
+            open_as=partial(self._open_as, verify=True),
             random_bytes=self.scheduler.rng.randbytes,
             created_us=0,
         )
@@ -463,7 +463,7 @@ class Host:
         assert directory is not None, "IDENTITY was written"
         return directory
 
-    def _open_as(self, expected: ExpectedIdentity) -> DataDirectory | None:
+    def _open_as(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:
         return open_data_directory(
             self.disk,
             SimEngines(self.disk),
@@ -473,6 +473,7 @@ class Host:
             pause=lambda: None,
             limits=LIMITS,
             begin=self._begin_incarnation,
+            verify=verify,
         )
 
     def _begin_incarnation(

@@ -4,6 +4,7 @@ from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/disk"
 FAIL_EVERY_OPERATION = f"{TESTS}/test_faults.py::test_fail_every_operation"
+COPIES = "tests/unit/faunadb/server/test_copied_directories.py"
 FORMATS = "tests/unit/faunadb/test_format_versions.py"
 
 MUTATIONS = (
@@ -194,6 +195,22 @@ MUTATIONS = (
         new="",
         test="tests/unit/faunadb/server/storage/test_snapshot_manager.py"
         "::test_log_is_not_compacted_beyond_the_checkpoint",
+    ),
+    Mutation(
+        name="copy of a running member is not verified",
+        file="disk/recovery.py",
+        old="if is_copy and checkpoint.log_end is None:",
+        new="if False:",
+        test=f"{COPIES}::test_copy_of_a_running_member_is_verified",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="quorum recovery does not verify the state",
+        file="server/bootstrap.py",
+        old="partial(self._open, verify=True)",
+        new="self._open",
+        test=f"{COPIES}::test_quorum_recovery_refuses_a_damaged_state",
+        fails_with="Failed",
     ),
     Mutation(
         name="marker files are not synced",

@@ -294,7 +294,6 @@ def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> Non
         options,
         random_bytes=context.random_bytes,
         created_us=manifest.last_ts,
-        pause=lambda: None,
     )
     try:
         restoring.run(manifest, base_pairs(context.objects, manifest, context.progress))

@@ -1,10 +1,10 @@
 """Restore of a backup into a data directory. An interrupted restore can be safely repeated.
 
 1. Write the RESTORING marker. Until IDENTITY exists, a retry may delete the data in the directory.
-2. Load the backup's key-value pairs into a temporary state.
+2. Load the backup's key-value pairs into the member's first state.
 3. Replay archived log entries on top of it, if requested.
-4. Take a snapshot of that state, and verify its state hash by recomputing it from all pairs.
-5. Create a WAL that starts after the snapshot, as if the snapshot had been installed.
+4. Take a checkpoint of that state, check its tree, and recompute its state hash from all pairs.
+5. Create a WAL that starts after the checkpoint, as if a snapshot had been installed.
 6. Write the RESTORED marker, so that a retry can return the same result.
 7. Write IDENTITY, which is the commit point, and remove RESTORING.
 
@@ -18,13 +18,16 @@ attempt that writes IDENTITY is ever used.
 """
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import msgspec
 
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, iter_copy_pairs
+from faunadb.disk.checkpoint import NAME as CHECKPOINT
+from faunadb.disk.checkpoint import Checkpointer
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
+from faunadb.disk.live_state import LiveState
 from faunadb.disk.marker_files import (
     decode_marker,
     encode_marker,
@@ -32,7 +35,8 @@ from faunadb.disk.marker_files import (
     replace_atomically,
 )
 from faunadb.disk.ports import Description, Engine, Engines
-from faunadb.disk.snapshots import Snapshot, Snapshots
+from faunadb.disk.space import checkpoint_bytes
+from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
@@ -57,19 +61,18 @@ from faunadb.store.replicated.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
 _MAGIC_OPTIONS, _MAGIC_RESULT = b"FaunaRSO", b"FaunaRSD"
-_BUILDING = "restore.tmp"
+_STATE_NUMBER = 1
+_STATE = state_path(_STATE_NUMBER)
 _RESTORE_PREFIXES = (
     "state-",
-    "snap-",
-    "snap.",
     DIRECTORY,
-    _BUILDING,
+    CHECKPOINT,
     RESTORED,
     "IDENTITY.tmp",
     "RESTORED.tmp",
 )
 _CEILING_LEAD_MAX_US = 1_000_000  # the ceiling of a healthy cluster is this far ahead
-_DATA_PREFIXES = ("state-", "snap-", DIRECTORY, "FOUNDING")
+_DATA_PREFIXES = ("state-", "snap-", DIRECTORY, CHECKPOINT, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
 """Applies archived log entries to a state that contains the backup. Raises `Corrupt`."""
@@ -124,7 +127,7 @@ def earlier_attempt(files: Files) -> RestoreOptions | None:
 
 
 class Restorer:
-    """Restores one backup into one directory. `pause` sleeps briefly to pace long syncs."""
+    """Restores one backup into one directory."""
 
     def __init__(
         self,
@@ -134,11 +137,10 @@ class Restorer:
         *,
         random_bytes: Callable[[int], bytes],
         created_us: int,
-        pause: Callable[[], None],
         limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
     ) -> None:
         self._files, self._engines, self._options = files, engines, options
-        self._random_bytes, self._created_us, self._pause = random_bytes, created_us, pause
+        self._random_bytes, self._created_us = random_bytes, created_us
         self._limits = limits
 
     def find_completed(self) -> RestoreResult | None:
@@ -177,20 +179,20 @@ class Restorer:
             incarnation_salt=self._random_bytes(ID_BYTES),
             cursor_key=self._random_bytes(CURSOR_KEY_BYTES),
         )
-        metadata, snapshot = self._make_snapshot(identity, manifest, base, replay)
-        state_hash = self._compute_state_hash(snapshot)
+        metadata, at = self._build_state(identity, manifest, base, replay)
+        state_hash = self._verify_state()
         if state_hash != metadata.state_hash:
             raise Corrupt(
                 "backup",
                 f"the restored state has hash {state_hash.hex()},"
                 f" expected {metadata.state_hash.hex()}",
             )
-        self._create_wal(identity, snapshot.id)
+        self._create_wal(identity, at)
         result = RestoreResult(
             options=self._options,
             nonce=identity.nonce,
-            term=snapshot.id.term,
-            index=snapshot.id.index,
+            term=at.term,
+            index=at.index,
             txn_ts=metadata.last_ts,
             ceiling=metadata.ceiling,
             state_hash=state_hash.hex(),
@@ -212,35 +214,24 @@ class Restorer:
                 files.remove(name)
         files.fsync_directory("")
 
-    def _make_snapshot(
+    def _build_state(
         self,
         identity: Identity,
         manifest: Manifest,
         base: Iterable[list[Pair]],
         replay: Replay | None,
-    ) -> tuple[StateMetadata, Snapshot]:
-        """Build the state in a temporary directory and take a snapshot of it."""
-        self._files.make_directory(_BUILDING)
-        snapshots = Snapshots(
-            self._files,
-            self._engines,
-            identity,
-            describe=_describe,
-            retained=[],
-            pause=self._pause,
-        )
-        engine = self._engines.open(_BUILDING)
-        try:
+    ) -> tuple[StateMetadata, EntryId]:
+        """Build the state and take its checkpoint. Return its metadata and its last entry."""
+        self._files.make_directory(_STATE)
+        with closing(self._engines.open(_STATE)) as engine:
             load_backup(engine, manifest, base)
             if replay is not None:
                 replay(engine)
             metadata = self._configure(engine, identity)
-            snapshot = snapshots.take(engine)
-        finally:
-            engine.close()
-        assert snapshot is not None, "the first snapshot of a configured state is never skipped"
-        self._files.remove(_BUILDING)
-        return metadata, snapshot
+            state = LiveState(engine, _STATE_NUMBER)
+            due_bytes = checkpoint_bytes(self._limits.segment_bytes)
+            checkpoints = Checkpointer(self._files, state, _describe, due_bytes=due_bytes)
+        return metadata, checkpoints.durable.description.applied
 
     def _configure(self, engine: Engine, identity: Identity) -> StateMetadata:
         """Make this member the only voter and disable client writes."""
@@ -270,14 +261,16 @@ class Restorer:
             return min(metadata.ceiling, self._created_us + _CEILING_LEAD_MAX_US)
         return metadata.ceiling
 
-    def _compute_state_hash(self, snapshot: Snapshot) -> bytes:
+    def _verify_state(self) -> bytes:
+        """Check the tree of the state, and return the hash of its pairs. Raises `Corrupt`."""
+        self._engines.check(_STATE, lambda: None)
         state_hash = StateHash()
-        for pairs in iter_copy_pairs(self._engines, snapshot.path):
+        for pairs in iter_copy_pairs(self._engines, _STATE):
             state_hash.add(pairs)
         return state_hash.digest()
 
     def _create_wal(self, identity: Identity, at: EntryId) -> None:
-        """Create a WAL that records the installation of the snapshot at entry `at`."""
+        """Create a WAL that records the installation of a snapshot at entry `at`."""
         self._files.make_directory(DIRECTORY)
         self._files.fsync_directory("")
         start = scan_log(self._files, identity, self._limits).start

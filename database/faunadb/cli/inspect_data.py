@@ -3,16 +3,19 @@
 After a quorum loss, use it to find the survivor with the highest last (term, index), which is the
 one to recover from. It also works on quarantined volumes.
 
-Note: the directory is never modified, and no lock file is created. A corrupt log is reported in the
-result instead of raising an error.
+Note: the directory is never modified, and no lock file is created. A corrupt log or checkpoint is
+reported in the result instead of raising an error.
 """
 
 from pathlib import Path
 from typing import Any
 
+from faunadb.disk.checkpoint import Checkpoint, read_checkpoint
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
-from faunadb.disk.snapshots import Snapshot, list_snapshots
+from faunadb.disk.ports import Description
+from faunadb.disk.snapshots import list_snapshots
+from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import LogScan, scan_log
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
@@ -21,7 +24,7 @@ from faunadb.raft.entries import Configuration, EntryKind, decode_configuration
 
 
 def inspect_directory(data_dir: Path) -> dict[str, Any]:
-    """Describe the directory's identity, log and snapshots, holding its lock while reading.
+    """Describe the directory's identity, log, checkpoint and snapshots, under its lock.
 
     Raises `Corrupt` if the IDENTITY file is damaged, `DirectoryInUse` if a member is running, and
     OSError for I/O errors.
@@ -65,7 +68,9 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
 
 def _describe(files: Files, identity: Identity) -> dict[str, Any]:
     snapshots, broken = list_snapshots(files, identity)
-    newest = snapshots[-1] if snapshots else None
+    received = [
+        Description(each.id, each.manifest.configuration) for each in snapshots if each.received
+    ]
     return {
         "state": "member",
         "cluster_id": identity.cluster_id.hex(),
@@ -73,7 +78,7 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
         "nonce": identity.nonce.hex(),
         "incarnation": identity.incarnation,
         "incarnation_salt": identity.incarnation_salt.hex(),
-        **_describe_log(files, identity, newest),
+        **_describe_log(files, identity, received),
         "snapshots": [
             {
                 "term": snapshot.id.term,
@@ -89,16 +94,22 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
     }
 
 
-def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> dict[str, Any]:
-    """Describe the log's range and the latest configuration, or report the log as corrupt."""
+def _describe_log(files: Files, identity: Identity, received: list[Description]) -> dict[str, Any]:
+    """Describe the log, the checkpoint and the latest configuration, or report the damage.
+
+    A member cannot start without its checkpoint record, so damage to it counts as a corrupt log.
+    """
     try:
+        checkpoint = read_checkpoint(files)
         scan = scan_log(files, identity, WalLimits())
     except UnsupportedFormat:
         raise
     except Corrupt as error:
         return {"log": {"corrupt": f"{error.reason}: {error.detail}"}, "configuration": None}
+    newest = max([checkpoint.description, *received], key=lambda state: state.applied.index)
     configuration = _latest_configuration(scan, newest)
     return {
+        "checkpoint": _describe_checkpoint(checkpoint),
         "log": {
             "incarnation": scan.incarnation,
             "first": scan.entries[0].index if scan.entries else scan.last_index + 1,
@@ -112,21 +123,29 @@ def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> 
     }
 
 
-def _last_entry_id(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
-    """Return the last entry of the log or snapshot, as elections compare it (Raft paper 5.4.1)."""
-    ends = [(entry.term, entry.index) for entry in scan.entries[-1:]]
-    if newest is not None:
-        ends.append((newest.id.term, newest.id.index))
-    term, index = max(ends, default=(0, 0))
+def _describe_checkpoint(checkpoint: Checkpoint) -> dict[str, Any]:
+    return {
+        "state": state_path(checkpoint.state) if checkpoint.state else None,
+        "term": checkpoint.description.applied.term,
+        "index": checkpoint.description.applied.index,
+        "bytes": checkpoint.image.data_bytes,
+        "clean_shutdown": checkpoint.log_end is not None,
+    }
+
+
+def _last_entry_id(scan: LogScan, newest: Description) -> dict[str, int]:
+    """Return the last entry of the log or state, as elections compare it (Raft paper 5.4.1)."""
+    ends = [newest.applied, *(entry.id for entry in scan.entries[-1:])]
+    term, index = max((end.term, end.index) for end in ends)
     return {"term": term, "index": index}
 
 
-def _latest_configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | None:
+def _latest_configuration(scan: LogScan, newest: Description) -> Configuration | None:
     """Return the latest configuration in the directory, whether or not it is committed."""
     for entry in reversed(scan.entries):
         if entry.kind is EntryKind.CONFIGURATION:
             return decode_configuration(entry.payload)
-    return newest.manifest.configuration if newest is not None else None
+    return newest.configuration
 
 
 def _describe_configuration(configuration: Configuration) -> dict[str, Any]:

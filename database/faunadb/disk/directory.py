@@ -149,12 +149,14 @@ def open_data_directory(
     random_bytes: Callable[[int], bytes],
     pause: Callable[[], None],
     begin: BeginIncarnation | None = None,
+    verify: bool = False,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
     """Open and recover a data directory, or return None if it is empty.
 
     `random_bytes` generates salts. `pause` sleeps briefly between the steps of a long sync. `begin`
-    creates the first entries of an incarnation that `recover_single` has started.
+    creates the first entries of an incarnation that `recover_single` has started. `verify` checks
+    every pair of the checkpoint, which takes time in proportion to the data.
 
     Raises `Corrupt` (exit code 78) if the directory is damaged or belongs to another member.
     """
@@ -173,6 +175,7 @@ def open_data_directory(
         limits=limits,
         pause=pause,
         begin=begin,
+        verify=verify,
     )
     return DataDirectory(files, identity, result)
 
@@ -188,9 +191,9 @@ def recover_single(
 ) -> None:
     """Move a surviving member's directory from incarnation `source` to that of `target`.
 
-    The directory is first opened under its old identity, to prove that it is usable. Rewriting
-    IDENTITY is the commit point. A directory that already has the target incarnation is left
-    unchanged, including its salt.
+    The directory is first opened under its old identity, to prove that it is usable. `open_as` must
+    verify the state, because no peer could repair it afterwards. Rewriting IDENTITY is the commit
+    point. A directory that already has the target incarnation is left unchanged, with its salt.
 
     Raises `Corrupt` if the directory has any other identity, is empty or has an empty log.
     """

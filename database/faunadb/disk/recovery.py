@@ -45,6 +45,7 @@ from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, W
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, SnapshotMeta, Term
+from faunadb.state_machine import StateMachine
 
 
 class RecoveryResult(msgspec.Struct, frozen=True):
@@ -69,6 +70,7 @@ def recover(
     limits: WalLimits,
     pause: Callable[[], None],
     begin: BeginIncarnation | None,
+    verify: bool,
 ) -> RecoveryResult:
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
@@ -86,7 +88,8 @@ def recover(
     _check_applied(scan, checkpoint.description.applied)
     wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
     opener = _StateOpener(files, engines, describe, notes)
-    state = opener.resume(checkpoint, scan) or opener.rebuild(checkpoint, scan, retained)
+    state = opener.resume(checkpoint, scan, verify=verify)
+    state = state or opener.rebuild(checkpoint, scan, retained)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
     due_bytes = checkpoint_bytes(limits.segment_bytes)
     checkpoints = Checkpointer(
@@ -253,7 +256,7 @@ class _StateOpener:
         self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
         self._states = StateDirs(files, engines)
 
-    def resume(self, checkpoint: Checkpoint, scan: LogScan) -> LiveState | None:
+    def resume(self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool) -> LiveState | None:
         """Return the state at its checkpoint, or None if it must be rebuilt."""
         if not checkpoint.state:
             return None
@@ -264,7 +267,7 @@ class _StateOpener:
             problem = f"the state ends at {applied}, before the log begins"
         else:
             try:
-                return self._open(checkpoint)
+                return self._open(checkpoint, verify=verify)
             except UnsupportedFormat:
                 raise
             except Corrupt as error:
@@ -272,14 +275,24 @@ class _StateOpener:
         self._notes.append(f"{problem}: rebuilding")
         return None
 
-    def _open(self, checkpoint: Checkpoint) -> LiveState:
-        self._engines.revert(state_path(checkpoint.state), checkpoint.image)
+    def _open(self, checkpoint: Checkpoint, *, verify: bool) -> LiveState:
+        path = state_path(checkpoint.state)
+        is_copy = not self._engines.revert(path, checkpoint.image)
+        # A file-by-file copy of a running member can have a data file that is newer than its
+        # checkpoint.
+        if is_copy and checkpoint.log_end is None:
+            self._notes.append(f"{path} was copied without a clean shutdown: verifying it")
+            verify = True
+        if verify:
+            self._engines.check(path, lambda: None)
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
             with engine.read() as reader:
                 found = self._describe(reader)
             if found != checkpoint.description:
                 raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
+            if verify and (machine := StateMachine(engine)).record.applied_index:
+                machine.verify_hash(b"", None)
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
 

@@ -16,6 +16,7 @@ rule 26 in `docs/internals/safety.md`).
 """
 
 import time
+from functools import partial
 from pathlib import Path
 
 from faunadb.disk.directory import (
@@ -78,7 +79,7 @@ class DirectoryOpener:
                 self.files,
                 expected,
                 settings.recovery.from_incarnation,
-                open_as=self._open,
+                open_as=partial(self._open, verify=True),
                 random_bytes=self._random.bytes,
                 created_us=time.time_ns() // 1000,
             )
@@ -96,7 +97,7 @@ class DirectoryOpener:
             joined=recovered.joined,
         )
 
-    def _open(self, expected: ExpectedIdentity) -> DataDirectory | None:
+    def _open(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:
         directory = open_data_directory(
             self.files,
             LmdbEngines(self._settings.data_dir),
@@ -105,6 +106,7 @@ class DirectoryOpener:
             random_bytes=self._random.bytes,
             pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
+            verify=verify,
             limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),
         )
         logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)

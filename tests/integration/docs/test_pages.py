@@ -255,7 +255,7 @@ def test_backup_encryption_guide(tmp_path: Path) -> None:
     stored = [path.read_bytes() for path in tmp_path.glob("*/backups/**/*.*")]
     assert {b"FaunaEN1"} == {block[:8] for block in stored}
     assert 2 == len({block[8:16] for block in stored})  # the archiver followed the rotation
-    assert any(b"Ada" in path.read_bytes() for path in tmp_path.glob("*/restored/snap-*/*"))
+    assert any(b"Ada" in path.read_bytes() for path in tmp_path.glob("*/restored/state-*/*"))
 
 
 def test_shell_guide(tmp_path: Path) -> None:

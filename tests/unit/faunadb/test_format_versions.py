@@ -75,7 +75,6 @@ def restore(folder: Path, feature_level: int = codec.FEATURE_LEVEL) -> None:
             OPTIONS,
             random_bytes=Random(1).randbytes,
             created_us=1,
-            pause=lambda: None,
         )
         if restorer.find_completed() is None:
             backup = msgspec.structs.replace(backup, feature_level=feature_level)
@@ -97,6 +96,7 @@ def start_and_stop(folder: Path) -> None:
     with closing(opener.files):
         opened = opener.open()
         assert opened is not None
+        opened[0].snapshots.take(opened[0].engine)
         opened[0].close_cleanly()
 
 

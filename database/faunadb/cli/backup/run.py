@@ -66,7 +66,6 @@ from faunadb.server.process.system import SystemRandom
 
 LATEST = "latest"
 USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
-SYNC_PAUSE_S = 0.001
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
 
@@ -353,7 +352,6 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
             restore_options,
             random_bytes=context.random_bytes,
             created_us=time.time_ns() // 1000,
-            pause=lambda: time.sleep(SYNC_PAUSE_S),
         )
         if restored := restorer.find_completed():
             context.progress.stage(

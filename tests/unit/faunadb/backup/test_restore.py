@@ -64,7 +64,6 @@ def make_restorer(
         options,
         random_bytes=Random(seed).randbytes,
         created_us=1,
-        pause=lambda: None,
         limits=LIMITS,
     )
 
