@@ -76,6 +76,8 @@ LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
 CHECKPOINT_EVERY_US = 3 * US_PER_S
+SLOW_CHECKPOINTS = 0.1  # probability that a checkpoint takes so long that commits may wait for it
+SLOW_CHECKPOINT_US = US_PER_S
 
 
 class Incarnation(NamedTuple):
@@ -222,7 +224,8 @@ class Process:
             host.scheduler.coverage["commits waited for a checkpoint"] += self.state.is_flushing
             host.later(host.sync_us(), "checkpoint done", partial(host.act, done))
 
-        host.later(host.sync_us() + host.sync_us(), "checkpoint", store)
+        slow_us = SLOW_CHECKPOINT_US if host.scheduler.occurs(SLOW_CHECKPOINTS) else 0
+        host.later(host.sync_us() + slow_us, "checkpoint", store)
 
     def _open_state(self, process: bytes) -> ObservedState:
         host = self._host

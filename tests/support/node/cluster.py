@@ -235,7 +235,10 @@ class Host:
         self.engine = QueryEngine(b"k" * 32, b"i" * 24, rng.bytes, cluster.on_internal_error)
         self.workers = ManualWorkers(kv, self.engine, self.clock)
         self.snapshots = FakeSnapshots()
-        self.state = AppliedState(kv, self.clock, process)
+        self.is_disk_behind = False
+        self.state = AppliedState(
+            kv, self.clock, process, is_disk_behind=lambda: self.is_disk_behind
+        )
         nonce = peer.nonce
         restored = restore(
             HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True

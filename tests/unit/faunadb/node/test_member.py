@@ -491,6 +491,21 @@ def test_applied_writes_are_flushed_to_store_in_one_transaction(one: Host) -> No
     assert one.state.applied == stored_applied_index(one) >= before + 3
 
 
+def test_store_waits_for_a_slow_checkpoint_without_spinning(one: Host) -> None:
+    """Writes are still acknowledged, and a read waits for them (safety rule 16)."""
+    one.data("A.create({n: 0}).n")
+    one.cluster.tick(FLUSH_EVERY_TICKS + 1)
+    before, one.is_disk_behind = stored_applied_index(one), True
+    one.data("A.create({n: 7}).n")
+    outcomes = one.submit(query("A.all().where(.n == 7).count()"))
+    one.cluster.tick(3 * FLUSH_EVERY_TICKS)
+
+    assert (before, [], False) == (stored_applied_index(one), outcomes, one.member.has_backlog)
+    one.is_disk_behind = False
+    one.cluster.tick()
+    assert [1] == [value(outcome) for outcome in outcomes]
+
+
 def test_steady_writes_of_several_ticks_share_a_store_transaction(three: Cluster) -> None:
     (leader,) = three.leaders()
     follower, stored = three.others(leader)[0], set()
