@@ -15,6 +15,7 @@ from pathlib import Path
 
 from faunadb.disk.space import MIB, data_limit_bytes
 from support.process.cluster import MemberProcess, cluster
+from support.texts import incompressible_text
 
 RESULT = Path(__file__).parent / "results" / "sizing.json"
 GUIDE = Path(__file__).parent.parent / "docs" / "how-to" / "size-volumes.md"
@@ -53,7 +54,7 @@ def _bytes_per_document(text_bytes: int, indexes: str, batches: int, batch: int)
         assert member.query(f'Collection.create({{name: "A", indexes: {indexes}}})').data
         before = _data_bytes(member)
         for first in range(0, batches * batch, batch):
-            create = f'A.create({{n: n, text: "{"x" * text_bytes}"}})'
+            create = f'A.create({{n: n, text: "{incompressible_text(text_bytes)}"}})'
             numbers = f"Set.sequence({first}, {first + batch})"
             assert member.query(f"{numbers}.forEach(n => {create})").data is None
         return (_data_bytes(member) - before) // (batches * batch)

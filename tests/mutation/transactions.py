@@ -7,6 +7,13 @@ STORE = "tests/unit/faunadb/store"
 
 MUTATIONS = (
     Mutation(
+        name="decompression is not reported to the memory limit",
+        file="store/documents.py",
+        old="    meter.charge_memory(mvcc.uncompressed_bytes(raw))\n",
+        new="",
+        test=f"{STORE}/test_compression.py::test_event_loop_does_not_decompress_more_than_its_memory_limit",
+    ),
+    Mutation(
         name="retried request is applied again",
         file="node/leader/leader.py",
         old="        known = self._tip.find(query)\n",

@@ -19,7 +19,7 @@ import msgspec
 from faunadb.backup.encryption import encrypted_size
 from faunadb.errors import Corrupt, check_format
 
-FORMAT = 2
+FORMAT = 3
 MIB = 1024 * 1024
 PART_BYTES = 64 * MIB  # target size; the batch that reaches it is the part's last
 PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request

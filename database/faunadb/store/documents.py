@@ -14,7 +14,7 @@ from faunadb.model.migration_steps import apply_steps
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Fields
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import COMPRESSED, Version
 from faunadb.store.meter import UNMETERED, Meter
 from faunadb.store.schema import UNCOMMITTED_US, visible
 
@@ -40,6 +40,8 @@ def decode_version(
     meter: Meter,
 ) -> Document:
     """Return the result of `decode_document` for a known collection `number` and ID."""
+    if raw[0] >= COMPRESSED:
+        raw = decompress(raw, meter)
     meter.charge_decoding(raw)
     data: Fields = mvcc.decode_payload(raw, ts, dict)
     if coll is None:
@@ -49,6 +51,12 @@ def decode_version(
     if raw[0] == mvcc.LIVE:
         return Document(number, doc_id, ts, data)
     return Document(number, doc_id, ts, data, mvcc.decode_ttl(raw), mvcc.decode_original_ts(raw))
+
+
+def decompress(raw: bytes, meter: Meter) -> bytes:
+    """Return the uncompressed form of a version, after reporting its size to `meter`."""
+    meter.charge_memory(mvcc.uncompressed_bytes(raw))
+    return mvcc.uncompressed(raw)
 
 
 def as_staged(staged: CollectionDefinition, document: Document, meter: Meter) -> Document:

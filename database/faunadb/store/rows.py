@@ -16,9 +16,16 @@ from faunadb.errors import Malformed
 from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
 from faunadb.model.values import Value
-from faunadb.store.documents import decode_version
+from faunadb.store.documents import decode_version, decompress
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.mvcc import NO_VALUES, PAYLOAD_OFFSETS, Pair
+from faunadb.store.keyspace.mvcc import (
+    COMPRESSED,
+    LIVE,
+    NO_VALUES,
+    PAYLOAD_OFFSETS,
+    Pair,
+    uncompressed_bytes,
+)
 from faunadb.store.meter import UNMETERED, Meter
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
@@ -49,11 +56,15 @@ class DocumentRows:
         # This object lives as long as any row is in use, and must not keep the scan open.
         counter, pairs, self._pairs = self._counter, self._pairs, iter(())
         for pair in pairs:
-            counter.bytes_read += len(pair[1])
-            yield _unpack_id(pair[0], _ID_OFFSET)[0], pair
+            key, raw = pair
+            counter.bytes_read += len(raw) if raw[0] < COMPRESSED else uncompressed_bytes(raw)
+            yield _unpack_id(key, _ID_OFFSET)[0], pair
 
     def counts(self) -> Iterator[int]:
-        while sizes := [len(raw) for _, raw in islice(self._pairs, BLOCK_ROWS)]:
+        while sizes := [
+            len(raw) if raw[0] < COMPRESSED else uncompressed_bytes(raw)
+            for _, raw in islice(self._pairs, BLOCK_ROWS)
+        ]:
             self._counter.bytes_read += sum(sizes)
             yield len(sizes)
 
@@ -72,9 +83,13 @@ class DocumentRows:
         def decode_fields(row: Pair) -> Sequence[Value]:
             key, raw = row
             if not migrated_before_us or migrated_before_us <= keys.key_ts(key) < keys.TS_MAX:
+                offset = 1
+                if raw[0] != LIVE:
+                    raw = raw if raw[0] < COMPRESSED else decompress(raw, self._meter)
+                    offset = PAYLOAD_OFFSETS.get(raw[0], 0)
                 self._meter.charge_decoding(raw)
                 try:
-                    return decode(raw[PAYLOAD_OFFSETS.get(raw[0], 0) :])
+                    return decode(raw[offset:])
                 except Malformed:
                     pass  # Decoding the whole document resolves a placeholder or reports the error.
             data = self.document(row).data

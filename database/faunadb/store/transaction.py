@@ -44,7 +44,7 @@ from faunadb.store.indexes.entries import (
 from faunadb.store.indexes.history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
-from faunadb.store.keyspace.mvcc import Pair
+from faunadb.store.keyspace.mvcc import COMPRESSED, COMPRESSED_FROM_BYTES, Pair
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.meter import meter_of
@@ -52,7 +52,7 @@ from faunadb.store.rows import DocumentRows, IndexRows
 from faunadb.store.schema import load_schema, schema_version
 from faunadb.store.writes.buffer import Buffer
 from faunadb.store.writes.constraints import check_unique
-from faunadb.store.writes.document_writes import WrittenDocument, encode_document
+from faunadb.store.writes.document_writes import WrittenDocument, as_stored, encode_document
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.store.writes.freeing_writes import only_frees_space
 from faunadb.store.writes.saved_view import SavedView, look_up
@@ -101,7 +101,7 @@ class QueryView:
         self._generate_id = generate_id
         self._computer = computer
         self._written: dict[bytes, WrittenDocument] = {}
-        self.bytes_read = 0  # The size of the documents and index entries returned so far.
+        self.bytes_read = 0  # The uncompressed size of the versions returned so far.
 
     @property
     def snapshot_ts(self) -> int:
@@ -234,9 +234,10 @@ class QueryView:
             found = found if found is not None and found.live_at(past) else None
         if found is None:
             return None
-        self.bytes_read += len(found.raw)
+        raw = found.raw
+        self.bytes_read += len(raw) if raw[0] < COMPRESSED else mvcc.uncompressed_bytes(raw)
         definition = self.schema.collections.get(coll)
-        return decode_version(found.raw, found.ts, coll, doc_id, definition, meter=self._meter)
+        return decode_version(raw, found.ts, coll, doc_id, definition, meter=self._meter)
 
     @property
     def bytes_written(self) -> int:
@@ -526,7 +527,10 @@ class QueryView:
         stored = 0
         for entry_prefix, entry in own.items():
             if entry.deferred is None:
-                writes.append((entry_prefix, entry.raw))
+                # Compression comes last, so every limit has counted the uncompressed size.
+                is_small = len(entry.raw) < COMPRESSED_FROM_BYTES
+                raw = entry.raw if is_small else as_stored(entry_prefix, entry.raw)
+                writes.append((entry_prefix, raw))
             else:
                 deferred.append((entry.deferred, entry.raw))
                 stored += stored_bytes([(b"", entry.raw)])

@@ -24,6 +24,7 @@ from support.process.cluster import (
 )
 from support.process.markers import needs_root
 from support.process.networks import network
+from support.texts import incompressible_text
 
 pytestmark = pytest.mark.process
 
@@ -107,7 +108,12 @@ def test_restarted_member_is_not_ready_until_it_has_caught_up() -> None:
         victim = members.followers()[0]
         victim.kill()
         for _ in range(120):
-            assert 200 == members.leader().query(f'Note.create({{ b: "{"b" * 10**5}" }}).id').status
+            assert (
+                200
+                == members.leader()
+                .query(f'Note.create({{ b: "{incompressible_text(10**5)}" }}).id')
+                .status
+            )
         committed = members.leader().status()["commit"]
         net.limit_inbound_bandwidth(victim.address.id, "10mbit", "400ms", "16kb")
         victim.start()

@@ -17,6 +17,7 @@ import pytest
 from support.process.cluster import Cluster, MemberProcess, WaitTimeout, cluster, wait_until
 from support.process.markers import needs_root
 from support.process.networks import Network, network
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, needs_root]
 RATE = "20mbit"
@@ -71,7 +72,7 @@ def write(member: MemberProcess, entry_kb: int, request_kb: int = 0, response_kb
         f"Set.sequence(0, {entry_kb // 100}).forEach(i => Big.create({{ b: b }}))\n"
         f"Array.sequence(0, {response_kb // 100}).map(i => b)"
     )
-    arguments = {"b": "b" * 100 * KB, "unused": "u" * request_kb * KB}
+    arguments = {"b": incompressible_text(100 * KB), "unused": "u" * request_kb * KB}
     body = json.dumps({"query": query, "arguments": arguments}).encode()
     return member.post(body, TIMEOUT_S + 5, {"x-query-timeout-ms": str(TIMEOUT_S * 1000)}).status
 

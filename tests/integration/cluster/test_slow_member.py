@@ -20,6 +20,7 @@ import pytest
 
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
 from support.process.cluster import SECRET, Cluster, MemberProcess, cluster, wait_until
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 
@@ -134,7 +135,7 @@ def bootstrap_with_compacted_log(members: Cluster, first: MemberProcess) -> None
     assert first.admin("/cluster/init", body).status == 200
     members.enable_writes(1)
     assert first.query('Collection.create({ name: "Large" })').status == 200
-    text = f'Large.create({{ text: "{"x" * DOCUMENT_BYTES}" }}).id'
+    text = f'Large.create({{ text: "{incompressible_text(DOCUMENT_BYTES)}" }}).id'
     for _ in range(DOCUMENTS):
         assert first.query(text).status == 200
     for _ in range(2):

@@ -26,6 +26,7 @@ from integration.disk.test_small_volumes import BLOB, query, small_cluster
 from support.process.cluster import ROOT, Cluster, MemberProcess, run_program, wait_until
 from support.process.markers import needs_root
 from support.process.shifted_clock import PROGRAM, ShiftedClock
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 SAMPLES = ROOT / ".run" / "logs" / "soak.csv"
@@ -82,7 +83,7 @@ class Workload:
         self._create_sessions()
         self._fill_and_drain_queue()
         create = "Set.sequence(0, count).forEach(n => Event.create({text: text}))"
-        self._query(create, count=EVENTS, text="e" * 1000)
+        self._query(create, count=EVENTS, text=incompressible_text(1000))
         self.rounds += 1
 
     def delete_events(self) -> None:

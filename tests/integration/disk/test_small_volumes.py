@@ -21,10 +21,11 @@ from faunadb.disk.space import MIB
 from support.process import shifted_clock, short_history
 from support.process.cluster import PROGRAM, Cluster, MemberProcess, Response, cluster, wait_until
 from support.process.markers import needs_root
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, needs_root]
 VOLUME_BYTES = 128 * MIB
-BLOB = "x" * 100_000
+BLOB = incompressible_text(100_000)
 PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on a busy machine
 # A member whose compactions last long enough to be observed.
 SLOW_COMPACTION = f"""
@@ -266,7 +267,7 @@ def test_largest_transaction_fits_on_the_smallest_volume(tmp_path: Path, voters:
     with small_cluster(tmp_path, voters) as members:
         leader = members.leader()
         query(leader, 'Collection.create({name: "A"}).name')
-        text, blob = "[1, 2].forEach(n => A.create({blob: blob}))", "x" * 8_000_000
+        text, blob = "[1, 2].forEach(n => A.create({blob: blob}))", incompressible_text(8_000_000)
         responses = [query(leader, text, blob=blob) for _ in range(3)]
 
         assert [200, 200, 429] == [response.status for response in responses], responses
@@ -344,7 +345,9 @@ def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> Non
         query(leader, 'Collection.create({name: "Small"}).name')
         query(leader, "Set.sequence(0, 30).forEach(n => Small.create({b: b}))", b=BLOB)
         count = 50 * fill(
-            leader, "Set.sequence(0, 50).forEach(n => Job.create({t: t}))", t="x" * 3800
+            leader,
+            "Set.sequence(0, 50).forEach(n => Job.create({t: t}))",
+            t=incompressible_text(3800),
         )
         pop = "let job = Job.all().first()!\nlet text = job.t\njob.delete()\ntext"
         for _ in range(count):

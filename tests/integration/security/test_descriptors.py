@@ -18,6 +18,7 @@ from support.process.cluster import (
     cluster,
     wait_until,
 )
+from support.texts import incompressible_text
 
 pytestmark = pytest.mark.process
 DESCRIPTORS = 200
@@ -70,7 +71,9 @@ def test_idle_connections_on_every_port_leave_descriptors_for_log_snapshots_and_
             flood(stack, second.address.host, second.address.peer_port)
 
             for _ in range(15):  # fills the first segment
-                assert 200 == query_status(client, f'A.create({{text: "{"x" * 100_000}"}}).id')
+                assert 200 == query_status(
+                    client, f'A.create({{text: "{incompressible_text(100_000)}"}}).id'
+                )
             assert 200 == query_status(client, "Set.sequence(0, 20000).fold(0, (a, b) => a + b)")
             assert 200 == first.admin("/snapshot?fresh=true").status
             members.add_voters([second])

@@ -26,6 +26,7 @@ import pytest
 from support.process.cluster import SECRET, Cluster, MemberProcess, Response, cluster
 from support.process.markers import needs_root
 from support.process.memory_limit import Limit, memory_limit
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 MIB = 1024 * 1024
@@ -111,7 +112,7 @@ def log_entries_without_privilege(attacker: Attacker) -> None:
 
 
 def filling_the_disk(attacker: Attacker) -> None:
-    text = "Card.create({text: Set.sequence(0, 20).fold('x', (s, n) => s + s)}).id"
+    text = f"Card.create({{text: '{incompressible_text(MIB)}'}}).id"
     statuses = [ask(attacker.leader, attacker.admin, text).status for _ in range(10)]
     assert [200] * 7 + [400] * 3 == statuses
     assert 200 == ask(attacker.leader, attacker.admin, "Card.all().first()!.delete()").status

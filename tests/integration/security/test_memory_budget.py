@@ -32,6 +32,7 @@ from faunadb.server.process.memory import LIMIT_BYTES_MIN
 from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, MemberProcess, cluster
 from support.process.markers import needs_root
 from support.process.memory_limit import Limit, memory_limit
+from support.texts import incompressible_text
 
 pytestmark = [pytest.mark.process, pytest.mark.extended, needs_root]
 MIB = 1024 * 1024
@@ -47,7 +48,8 @@ def strings(mib: int) -> str:
 
 
 LARGEST_READ = strings(32)
-LARGEST_WRITE = TEXT + "Array.sequence(0, 255).forEach(_ => Big.create({s: s}))"
+STORED_TEXT = f'let s = "{incompressible_text(2**16)}"\n'
+LARGEST_WRITE = STORED_TEXT + "Array.sequence(0, 255).forEach(_ => Big.create({s: s}))"
 LARGEST_WRITE_RESULT = "Big.create({})\n" + strings(16)
 DISTINCT_READ = TEXT + "Array.sequence(0, 448).map(n => s + n.toString())"
 MANY_READS = "Set.sequence(0, 50000).forEach(n => Big.byId(n).exists())\nBig.create({}).id"

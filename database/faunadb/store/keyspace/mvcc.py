@@ -8,6 +8,7 @@ has expired. A version is a tag byte followed by MessagePack (`codec.encode_valu
     02 ttl payload          live until ttl: i64 seconds, u32 nanoseconds
     03 original payload     like 01, for an imported document: its original ts, i64 microseconds
     04 ttl original payload like 02, for an imported document
+    09 to 0c                like 01 to 04, with the payload as a zstd frame (`compressed`)
 
 The payload is the fields of a document or the covered values of an index entry. A `TransactionTime`
 in it is decoded as the timestamp of the version.
@@ -21,6 +22,7 @@ from collections.abc import Iterator
 from typing import TypeVar
 
 import msgspec
+import zstandard
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
@@ -32,7 +34,14 @@ DELETED = b"\x00"
 LIVE, _LIVE_UNTIL = 1, 2
 _IMPORTED, _IMPORTED_UNTIL = 3, 4
 NO_TTL = 1  # The bit that is set in the tag of a live version without a TTL.
-_TTL_TAGS = (_LIVE_UNTIL, _IMPORTED_UNTIL)
+COMPRESSED = 8  # The bit that is set in the tag of a compressed version. It is the highest one.
+_TTL_TAGS = frozenset(
+    tag | bit for tag in (_LIVE_UNTIL, _IMPORTED_UNTIL) for bit in (0, COMPRESSED)
+)
+VERSION_BYTES_MAX = 8 * 1024 * 1024  # Uncompressed.
+COMPRESSED_FROM_BYTES = 1024  # A smaller version would save little and be slower to read.
+_COMPRESSED_SHARE_MAX = 0.7  # A smaller saving, such as that of Base64, is not worth the time.
+_FRAME_HEADER_BYTES_MAX = 18
 _ORIGINAL_TS = struct.Struct("<q")
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
@@ -126,15 +135,56 @@ def with_original_ts(raw: bytes, original_ts: int) -> bytes:
     return bytes((tag,)) + raw[1:offset] + _ORIGINAL_TS.pack(original_ts) + raw[offset:]
 
 
+def compressed(raw: bytes) -> bytes:
+    """Return a live version with its payload compressed, or unchanged if that saves too little.
+
+    Note: the result depends on the version of zstd. Only the evaluation of a write may call this,
+    so that all members store the bytes that the log carries.
+    """
+    offset = PAYLOAD_OFFSETS[raw[0]]
+    frame = zstandard.compress(memoryview(raw)[offset:], level=1)
+    if offset + len(frame) > _COMPRESSED_SHARE_MAX * len(raw):
+        return raw
+    return bytes((raw[0] | COMPRESSED,)) + raw[1:offset] + frame
+
+
+def uncompressed_bytes(raw: bytes) -> int:
+    """Return the size of a version before compression. Raises `Malformed` if it is invalid."""
+    if raw[0] < COMPRESSED:
+        return len(raw)
+    try:
+        offset = PAYLOAD_OFFSETS[raw[0] - COMPRESSED]
+        size_bytes = zstandard.frame_content_size(raw[offset : offset + _FRAME_HEADER_BYTES_MAX])
+    except (KeyError, zstandard.ZstdError) as error:
+        raise Malformed("a compressed version has an invalid header") from error
+    if not 0 < size_bytes <= VERSION_BYTES_MAX - offset:
+        raise Malformed(f"a compressed version declares an invalid size of {size_bytes} bytes")
+    return offset + size_bytes
+
+
+def uncompressed(raw: bytes) -> bytes:
+    """Undo `compressed`. Raises `Malformed` unless the result has the size that is declared."""
+    if raw[0] < COMPRESSED:
+        return raw
+    uncompressed_bytes(raw)  # zstd allocates the declared size, and writes no more than that.
+    tag = raw[0] - COMPRESSED
+    offset = PAYLOAD_OFFSETS[tag]
+    try:
+        payload = zstandard.ZstdDecompressor().decompress(raw[offset:], allow_extra_data=False)
+    except zstandard.ZstdError as error:
+        raise Malformed(f"cannot decompress a version: {error}") from error
+    return bytes((tag,)) + raw[1:offset] + payload
+
+
 def decode_original_ts(raw: bytes) -> int | None:
-    """Return the original time of a version whose payload is valid, or None unless imported."""
+    """Return the original time of a valid, uncompressed version, or None unless imported."""
     if raw[0] < _IMPORTED:
         return None
     return int(_ORIGINAL_TS.unpack_from(raw, PAYLOAD_OFFSETS[raw[0]] - _ORIGINAL_TS.size)[0])
 
 
 def decode_payload(raw: bytes, ts: int | None, kind: type[_Payload]) -> _Payload:
-    """Decode a live version, replacing `TransactionTime` with `ts` unless that is None.
+    """Decode an uncompressed live version, with `ts` for `TransactionTime` unless that is None.
 
     `kind` is `dict` for a document and `list` for an index entry. Raises `Malformed` if the version
     is corrupt, and `stack_overflow` if decoding exhausts the stack.

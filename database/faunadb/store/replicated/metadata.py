@@ -19,7 +19,7 @@ from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
 
 _KEY = META + b"state"
-_FORMAT = 1
+_FORMAT = 2
 LEASES_MAX = 512  # Half of the worker numbers always stay free.
 
 

@@ -10,15 +10,14 @@ from collections.abc import Sequence
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.model.schema import Document
+from faunadb.model.schema import USER_COLLECTION_MIN, Document
 from faunadb.model.values import Fields, Time
 from faunadb.store.indexes.entries import Entry
-from faunadb.store.keyspace import mvcc
+from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import nesting_depth
-from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.mvcc import VERSION_BYTES_MAX, Version
 from faunadb.store.writes.buffer import Buffer
 
-VERSION_BYTES_MAX = 8 * 1024 * 1024
 DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
 
 
@@ -77,3 +76,11 @@ def encode_document(data: Fields, ttl: Time | None, original_ts: int | None = No
             f"Version bytes ({len(raw)}) exceeds threshold ({VERSION_BYTES_MAX})",
         )
     return raw
+
+
+def as_stored(prefix: bytes, raw: bytes) -> bytes:
+    """Return the bytes to store for a large version. Only a user's document is compressed."""
+    is_user_document = (
+        prefix.startswith(keys.DOCUMENTS) and keys.key_owner(prefix)[1] >= USER_COLLECTION_MIN
+    )
+    return mvcc.compressed(raw) if is_user_document else raw

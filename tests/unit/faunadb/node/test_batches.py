@@ -36,6 +36,7 @@ from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, stall_log, statuses, value
 from support.store import MemoryKeyValue
+from support.texts import incompressible_text
 
 INCREMENT = "let a = A.byId(1)!\na.update({left: a.left + 1}).left"
 
@@ -177,7 +178,7 @@ def test_audited_transaction_has_an_entry_of_its_own(one: Host) -> None:
 
 def test_full_entry_is_followed_by_another(one: Host) -> None:
     before = one.state.applied
-    one.submit_all(creates(12, "x" * (SHARED_COST_MAX.stored // 10)))
+    one.submit_all(creates(12, incompressible_text(SHARED_COST_MAX.stored // 10)))
     one.cluster.pump()
     sizes = entry_sizes(one, before)
 
@@ -187,7 +188,7 @@ def test_full_entry_is_followed_by_another(one: Host) -> None:
 
 def test_writes_are_admitted_one_by_one_when_space_is_short(one: Host) -> None:
     before, one.snapshots.room_bytes = one.state.applied, 20_000
-    submitted = one.submit_all([*creates(2), *creates(1, "x" * 30_000), *creates(1)])
+    submitted = one.submit_all([*creates(2), *creates(1, incompressible_text(30_000)), *creates(1)])
     one.cluster.tick(SECONDS // 2)
 
     assert [200, 200, TooManyPending, 200] == statuses(only(submitted))

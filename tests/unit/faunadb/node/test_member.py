@@ -17,6 +17,7 @@ from faunadb.store.replicated.metadata import read_metadata
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, US_PER_HOUR, request, stall_log, statuses, value
+from support.texts import incompressible_text
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
@@ -188,7 +189,7 @@ def test_retry_returns_original_response(one: Host) -> None:
 
 def test_retry_of_write_with_large_response_has_unknown_outcome(one: Host) -> None:
     """The write was applied, but only a digest of its response was stored."""
-    text = f'A.create({{name: "x", big: "{"y" * 5000}"}})'
+    text = f'A.create({{name: "x", big: "{incompressible_text(5000)}"}})'
     request_id = request(one)
     assert 200 == statuses([one.execute(text, request=request_id)])[0]
 

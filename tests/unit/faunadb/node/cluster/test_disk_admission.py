@@ -17,6 +17,7 @@ from faunadb.store.replicated.idempotency import oldest_request_us
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, stall_log, statuses
+from support.texts import incompressible_text
 
 
 def rejection_message(response: object) -> str:
@@ -146,7 +147,7 @@ def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     leader = three.leaders()[-1]
     for host in three.others(leader):
         stall_log(host)
-    text = f'A.create({{big: "{"y" * 60_000}"}}).id'
+    text = f'A.create({{big: "{incompressible_text(60_000)}"}}).id'
     fitting = BACKLOG_BYTES_MAX * 5 // 4 // 62_000  # with the reserve for small writes
     responses = [leader.submit(query(text)) for _ in range(fitting + 20)]
     three.pump()
@@ -245,7 +246,7 @@ def test_truncated_entries_release_their_space(three: Cluster) -> None:
     old.snapshots.room_bytes = 100_000
 
     for _ in range(10):
-        old.data(f'A.create({{text: "{"x" * 20_000}"}}).id')
+        old.data(f'A.create({{text: "{incompressible_text(20_000)}"}}).id')
         three.tick(20)
 
 

@@ -16,6 +16,7 @@ from faunadb.node.cluster.snapshot_scheduler import (
 from faunadb.raft.entries import MemberId
 from support.node import Cluster, Host
 from support.node.helpers import SECONDS
+from support.texts import incompressible_text
 
 
 def all_due(size: int) -> Cluster:
@@ -66,7 +67,7 @@ def test_heavy_apply_load_triggers_early_eviction(one: Host) -> None:
     """The member checks once, on the next tick, which entries it can evict from memory."""
     before = one.snapshots.ticks
     for _ in range(EVICT_EVERY_BYTES // 60_000 + 1):
-        one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')
+        one.data(f'A.create({{big: "{incompressible_text(60_000)}"}}).id')
     one.cluster.tick(3)
 
     assert before + 1 == one.snapshots.ticks

@@ -21,6 +21,7 @@ from support.fql.deep_stack import on_deep_stack
 from support.fql.engine_store import SECOND_US, EngineStore
 from support.node import Cluster, Host
 from support.node.cluster import query
+from support.texts import incompressible_text
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 NEW_KEY = 'Key.create({role: "server"}).secret'
@@ -185,7 +186,7 @@ def test_earlier_snapshot_does_not_use_later_authentication(store: EngineStore) 
 def test_cache_is_bounded_in_bytes(store: EngineStore) -> None:
     """An entry keeps the identity document, whose size a client chooses."""
     store.engine.callers = callers = CallerCache(200_000)
-    store.data("User(1)!.update({text: long})", long="x" * 8000)
+    store.data("User(1)!.update({text: long})", long=incompressible_text(8000))
     secrets = store.data(
         "Set.sequence(0, 40).toArray().map(_ => Token.create({document: User(1)}).secret)"
     )

@@ -13,6 +13,7 @@ from faunadb.raft.entries import Index
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import stall_log, statuses
+from support.texts import incompressible_text
 
 VICTIM = (99, -1)
 TEXT = 'let s = Array.sequence(0, 17).fold("x", (s, _) => s + s)\n'  # 128 KiB
@@ -107,7 +108,7 @@ def test_follower_refuses_large_appends_while_its_store_is_behind(
         patch.setattr(slow.state, "_flush_steps", iter(()))
         patch.setattr(Host, "is_busy", property(lambda host: host.inbox or host.log.can_sync))
         for _ in range(30):
-            outcomes = leader.submit(query(TEXT + "A.create({s: s}).id"))
+            outcomes = leader.submit(query(f'A.create({{s: "{incompressible_text(2**17)}"}}).id'))
             run_jobs(cluster)
             cluster.tick(4)
             assert [200] == statuses(outcomes)

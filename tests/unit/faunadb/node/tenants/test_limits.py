@@ -21,9 +21,10 @@ from faunadb.store.keyspace.ports import stored_bytes
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, statuses
+from support.texts import incompressible_text
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
-LARGE = "A.create({text: '" + "x" * 10_000 + "'}).id"
+LARGE = "A.create({text: '" + incompressible_text(10_000) + "'}).id"
 
 
 def caller(secret: str) -> Caller:
