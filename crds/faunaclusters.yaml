@@ -570,6 +570,16 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: '^(([a-z0-9]([-a-z0-9]*[a-z0-9])?[.])*[a-z]([-a-z0-9]*[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(/([12]?[0-9]|3[0-2]))?|[0-9a-f]*:[0-9a-f:]+(/[0-9]{1,3})?)$'
+                    logRetentionSize:
+                      description: >-
+                        The most log that a member keeps for lagging members and for the log
+                        archiver, such as `8Gi`. A member that is short of disk space keeps less.
+                        If omitted, it is an eighth of the volume, and at most `4Gi`.
+                      type: string
+                      maxLength: 32
+                      x-kubernetes-validations:
+                        - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('0'))
+                          message: logRetentionSize must be a quantity, such as 8Gi
                     snapshotLogSize:
                       description: >-
                         The least amount of log after which a member takes a snapshot, such as

@@ -169,6 +169,7 @@ class Process:
         nonce = directory.identity.nonce
         self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)
         self.core.on_transition = self._on_transition
+        self.snapshots.retain_log(self.core.storage, host.clock.monotonic_s)
         workers = SimWorkers(
             host.scheduler,
             host.query_engine,

@@ -21,10 +21,12 @@ from faunadb.disk.snapshots import Snapshot
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, SpaceVerdict, WriteCost
+from faunadb.raft.core import StorageView
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.storage.compactor import Pause, Step
+from faunadb.server.storage.log_retention import LogRetention
 from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
@@ -84,11 +86,18 @@ class SimSnapshots:
             log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
             compaction_step_pairs=COMPACTION_STEP_PAIRS,
         )
+        self._retention_bytes = 1000 * options.log_entries_kept
         self._thread = _SnapshotThread(later)
         self._has_planned_work = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
         self._is_take_wanted = False  # a send is waiting for a compaction to give way
+
+    def retain_log(self, raft: StorageView, now_s: Callable[[], float]) -> None:
+        """Keep log for other members, but so little that some still need a snapshot."""
+        self._policy.retention = LogRetention(
+            self._directory.wal, raft, now_s, bytes_max=self._retention_bytes
+        )
 
     # ------------------------------------------------------------ SnapshotService
 

@@ -9,6 +9,13 @@ FORMATS = "tests/unit/faunadb/test_format_versions.py"
 
 MUTATIONS = (
     Mutation(
+        name="member without a state compacts its log",
+        file="server/storage/log_retention.py",
+        old="if not self._raft.may_compact:",
+        new="if False:",
+        test="tests/unit/faunadb/server/storage/test_log_retention.py::test_member_without_state_does_not_compact_even_if_space_is_short",
+    ),
+    Mutation(
         name="compaction removes the snapshot's last entry",
         file="disk/wal/writer.py",
         old="segment.index_max < through and",

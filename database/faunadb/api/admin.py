@@ -165,7 +165,12 @@ class AdminServer:
 
     # ------------------------------------------------------------ handlers
 
-    async def _cluster(self, _: web.Request) -> web.Response:
+    async def _cluster(self, request: web.Request) -> web.Response:
+        if (archived := request.query.get("archived")) is not None:
+            salt, _, index = archived.partition("-")
+            if not index.isdecimal() or len(index) > 18:
+                raise AdminError("invalid_request", "the query string must be archived=SALT-INDEX")
+            self._administration.record_archived(salt, int(index))
         return _json_response(await self._administration.cluster())
 
     async def _init(self, request: web.Request) -> web.Response:

@@ -162,6 +162,10 @@ class Administration(Protocol):
         """Open the log from index `start` up to at most the current commit index."""
         ...
 
+    def record_archived(self, incarnation_salt: str, index: int) -> None:
+        """Keep the log after `index` for the archiver, unless that is of another incarnation."""
+        ...
+
     def metrics(self) -> bytes: ...
 
     def ready(self) -> str:

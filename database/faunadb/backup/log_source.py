@@ -9,7 +9,7 @@ Note: member names in the configuration refer to the peer port. Every discovered
 to use the same admin port as the first configured address.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple, Self
@@ -90,6 +90,9 @@ class LogSource:
         self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
+        # Returns the incarnation salt and the last archived index, which each survey reports so
+        # that the members keep the later entries. An empty salt reports nothing.
+        self.archived: Callable[[], tuple[str, int]] = lambda: ("", 0)
 
     async def __aenter__(self) -> Self:
         return self
@@ -106,7 +109,9 @@ class LogSource:
     async def survey(self) -> Survey:
         """Query all known members. Raises OSError if the certificates cannot be read."""
         addresses = dict.fromkeys((*self._configured, *self._discovered))
-        reports = await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S)
+        salt, index = self.archived()
+        query = f"?archived={salt}-{index}" if salt else ""
+        reports = await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S, query=query)
         members: list[MemberLogStatus] = []
         unreachable: list[str] = []
         for address, report, _ in reports:

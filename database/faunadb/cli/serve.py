@@ -285,6 +285,15 @@ JWKS_ALLOW_OPTION = click.option(
     help="Least amount of log after which a snapshot is taken. By default it depends on the "
     "size of the volume.",
 )
+@click.option(
+    "--log-retention-mib",
+    "log_retention_mib",
+    type=click.IntRange(min=0),
+    default=Tuning.log_retention_mib,
+    metavar="MIB",
+    help="Most log to keep for lagging members and the archiver. The default is an eighth of the "
+    "volume, and at most 4096.",
+)
 @JWKS_ALLOW_OPTION
 def serve(**options: Any) -> None:
     """Run one member of a cluster.

@@ -65,10 +65,15 @@ class AdminClient:
         """Send `body` as JSON. The other arguments and the exceptions are those of `get`."""
         return await self._request("POST", url, body, timeout_s, server_name)
 
-    async def survey(self, addresses: Iterable[str], *, timeout_s: float) -> list[MemberReport]:
-        """Send `GET /cluster` to each `host:port` concurrently, and return the results in order."""
+    async def survey(
+        self, addresses: Iterable[str], *, timeout_s: float, query: str = ""
+    ) -> list[MemberReport]:
+        """Send `GET /cluster` to each `host:port` concurrently, and return the results in order.
+
+        `query` is empty, or a query string with its question mark.
+        """
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._report(each, timeout_s)) for each in addresses]
+            tasks = [group.create_task(self._report(each, timeout_s, query)) for each in addresses]
         return [task.result() for task in tasks]
 
     def stream(
@@ -77,9 +82,9 @@ class AdminClient:
         """Send a GET whose body the caller reads. The options and the exceptions are aiohttp's."""
         return self._session.get(url, ssl=self._tls(), **options)
 
-    async def _report(self, address: str, timeout_s: float) -> MemberReport:
+    async def _report(self, address: str, timeout_s: float, query: str) -> MemberReport:
         try:
-            status, body = await self.get(f"https://{address}/cluster", timeout_s=timeout_s)
+            status, body = await self.get(f"https://{address}/cluster{query}", timeout_s=timeout_s)
         except (OSError, ValueError) as error:
             return MemberReport(address, None, str(error) or "request timed out")
         match status, body:

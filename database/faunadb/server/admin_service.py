@@ -18,6 +18,7 @@ from faunadb.node.admin.models import (
     RootSecretSet,
 )
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
+from faunadb.raft.entries import Index
 from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
 from faunadb.server.metrics import render_metrics
@@ -129,6 +130,12 @@ class AdminService(MemberAdmin):
     async def log(self, start: int) -> LogStream:
         """Stream the committed log from index `start`. Raises `AdminError`."""
         return await open_wal_stream(self.node, self._context.opener.files, start)
+
+    def record_archived(self, incarnation_salt: str, index: int) -> None:
+        """Keep the log after `index` for the archiver, unless that is of another incarnation."""
+        running = self._context.running
+        if running and running.directory.identity.incarnation_salt.hex() == incarnation_salt:
+            running.retention.record_archived(Index(index))
 
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""

@@ -49,6 +49,7 @@ from faunadb.server.process.memory import (
 from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.checkpoint_thread import CheckpointThread
+from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
 from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
 from faunadb.server.time_keeper import TimeKeeper, current_boot_id
@@ -132,6 +133,7 @@ class RunningMember:
             memory=memory,
         )
         member.leadership.is_background_paused = settings.tuning.pause_background_work
+        self.retention = self.snapshots.policy.retention = self._create_retention(member.core)
         self._audit_writer = AuditWriter(logger.audit)
         member.on_audited = self._audit_writer.committed
         self.collation = CollationCheck(logger)
@@ -152,6 +154,11 @@ class RunningMember:
             log_mib_min=settings.tuning.snapshot_log_mib,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
         )
+
+    def _create_retention(self, core: Core) -> LogRetention:
+        mib = self.settings.tuning.log_retention_mib
+        bytes_max = default_bytes_max(self.files.total_bytes()) if mib is None else mib * MIB
+        return LogRetention(self.directory.wal, core.storage, time.monotonic, bytes_max=bytes_max)
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""

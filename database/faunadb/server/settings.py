@@ -55,6 +55,7 @@ class Tuning:
     query_cache_entries: int = 1_000_000
     change_cache_keys: int = 100_000
     snapshot_log_mib: int | None = None  # None derives it from the size of the volume
+    log_retention_mib: int | None = None  # None derives it from the size of the volume
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
 

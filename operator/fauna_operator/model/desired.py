@@ -140,6 +140,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     shutdown_timeout: str = "15s"
     query_cache_entries: int | None = None
     change_cache_keys: int | None = None
+    log_retention_size: str | None = None
     snapshot_log_size: str | None = None
     cors_origins: tuple[str, ...] = ()
     jwks_allow: tuple[str, ...] = ()

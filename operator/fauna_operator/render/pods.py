@@ -209,6 +209,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--shutdown-delay": server.shutdown_delay,
         "--shutdown-timeout": server.shutdown_timeout,
     }
+    retention = server.log_retention_size
     log_size = server.snapshot_log_size
     values = {
         "--log-level": server.log_level,
@@ -218,6 +219,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--election-timeout-ms": server.election_timeout_milliseconds,
         "--query-cache-entries": server.query_cache_entries,
         "--change-cache-keys": server.change_cache_keys,
+        "--log-retention-mib": quantity(retention) // 2**20 if retention else None,
         "--jwks-allow": ",".join(server.jwks_allow) or None,
         "--snapshot-log-mib": max(1, quantity(log_size) // 2**20) if log_size else None,
     }

@@ -74,6 +74,8 @@ async def _archive(
         salt = os.urandom(16) if options["encryption_key_dir"] else b""
         archive = Archiver(options["cluster_id"], objects, source, limits, logger.event, salt=salt)
         checker = StoreChecker(objects, archive.status, archives=not options["check_only"])
+        if checker.archives:
+            source.archived = lambda: _position(archive)
         listener = HttpListener(_status_application(archive, checker), HttpLimits())
         port = await listener.start(listen.host, listen.port)
         logger.event("status_server_started", address=(listen.host, port))
@@ -102,6 +104,11 @@ async def _archive(
             )
         sys.stderr.flush()
         os._exit(0)  # a normal exit would wait for threads that are blocked on the object store
+
+
+def _position(archive: Archiver) -> tuple[str, int]:
+    status = archive.status()
+    return status.incarnation_salt, status.archived_index
 
 
 async def _apply_retention(

@@ -1,4 +1,4 @@
-"""The startup scan of the WAL, which replays all segments and detects corruption.
+"""The startup scan of the WAL, which replays the recent segments and detects corruption.
 
 The newest segment may end in a torn write that was never acknowledged. Any other invalid frame was
 once synced, and the scan raises `Corrupt`, because forgetting a synced entry or vote can lose
@@ -17,6 +17,7 @@ excludes the old copy.
 """
 
 import itertools
+from contextlib import closing
 
 import msgspec
 
@@ -70,12 +71,20 @@ class LogScan(msgspec.Struct, frozen=True):
     torn_tail: str  # describes the data that follows the last valid frame; "" if there is none
 
 
-def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
-    """Read all segments. Raises `Corrupt` if synced data is missing or damaged."""
-    headers = [_read_header(files, seq, identity) for seq in list_segments(files)]
+def scan_log(files: Files, identity: Identity, limits: WalLimits, needed: int = 0) -> LogScan:
+    """Read the log from the entry `needed` on. Raises `Corrupt` if synced data is damaged.
+
+    Earlier segments are kept only for others, so they are verified when they are read.
+    """
+    older = list_segments(files)
+    headers: list[SegmentHeader] = []
+    # The newest segment can be without a frame, and then the previous one has the hard state.
+    while older and (len(headers) < 2 or headers[0].first_index > needed):
+        headers.insert(0, _read_header(files, older.pop(), identity))
     for before, after in itertools.pairwise(headers):
         _check_chain(before, after)
     replay = _Replay(headers[0].first_index - 1 if headers else 0, limits.memory_bytes)
+    replay.sealed = _unread_segments(files, identity, older, replay.last_index)
     for at, header in enumerate(headers):
         successor = headers[at + 1] if at + 1 < len(headers) else None
         _read_segment(files, replay, header, successor)
@@ -86,6 +95,22 @@ def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
             f" but the log ends at {replay.last_index}",
         )
     return replay.result(_has_preallocated(files, limits))
+
+
+def _unread_segments(
+    files: Files, identity: Identity, seqs: list[int], index_max: int
+) -> list[SealedSegment]:
+    """Describe the segments that precede the entry after `index_max`, from their headers."""
+    found = []
+    for seq in reversed(seqs):
+        with closing(files.open(segment_path(seq))) as file:
+            found.append(SealedSegment(seq, index_max, file.size()))
+        try:
+            index_max = min(index_max, _read_header(files, seq, identity).first_index - 1)
+        except Corrupt as error:
+            if error.reason != "header":
+                raise
+    return found[::-1]
 
 
 def _read_header(files: Files, seq: int, identity: Identity) -> SegmentHeader:

@@ -425,6 +425,14 @@ class Wal:
             removable = takewhile(lambda each: self._is_removable(each, through), self._sealed)
             return sum(each.size_bytes for each in removable)
 
+    def index_keeping(self, bytes_max: int, through: Index) -> Index:
+        """Return an index whose compaction leaves at most `bytes_max` of `removable_bytes`."""
+        with self._lock:
+            removable = [*takewhile(lambda each: self._is_removable(each, through), self._sealed)]
+        while removable and bytes_max >= removable[-1].size_bytes:
+            bytes_max -= removable.pop().size_bytes
+        return Index(max((each.index_max + 1 for each in removable), default=0))
+
     @property
     def segment_bytes(self) -> int:
         return self._limits.segment_bytes

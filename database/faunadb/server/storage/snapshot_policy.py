@@ -35,6 +35,7 @@ from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.server.storage.compactor import Compactor, Pause, Step
+from faunadb.server.storage.log_retention import LogRetention
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.replicated.metadata import read_metadata
 
@@ -94,6 +95,7 @@ class SnapshotPolicy:
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
         self._memory_bytes = memory_bytes
         self.admission: SpaceDecision | None = None  # None until the first tick
+        self.retention: LogRetention | None = None  # None keeps no log for others
         self.sending_to = MemberId(0)  # 0 when no transfer is in progress
         self._sending_index: Index | None = None
         self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
@@ -188,6 +190,8 @@ class SnapshotPolicy:
             # Keep the entries that the receiver needs after its snapshot. Once writes have to wait
             # for space, they take priority and the receiver gets another snapshot.
             through = min(through, self._sending_index)
+        if self.retention is not None:
+            through = self.retention.compaction_index(through, is_short=admission.is_short)
         if through:
             self._compacted_through = max(self._compacted_through, through)
             self._log.compact(through)

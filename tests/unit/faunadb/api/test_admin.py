@@ -116,6 +116,9 @@ class FakeAdministration:
             "ab" * 32, 3, 7, 2, "cd" * 16, len(data), chunks(), lambda: self.closed.append(offset)
         )
 
+    def record_archived(self, incarnation_salt: str, index: int) -> None:
+        self._record((incarnation_salt, index))
+
     async def log(self, start: int) -> LogStream:
         self._record(start)
 

@@ -65,6 +65,7 @@ class FakeMember:
 
     def __init__(self) -> None:
         self.commit, self.first = 40, 1
+        self.archived = "", 0
         self.block: bytes | None = None
         self.error: AdminError | None = None
         self.report = {**REPORT, "cluster_id": CLUSTER, "incarnation": 3, "incarnation_salt": SALT}
@@ -75,6 +76,9 @@ class FakeMember:
         return msgspec.structs.replace(
             report, commit=self.commit, role="leader", configuration=self.configuration
         )
+
+    def record_archived(self, incarnation_salt: str, index: int) -> None:
+        self.archived = incarnation_salt, index
 
     async def log(self, start: int) -> LogStream:
         if self.error is not None:
@@ -147,6 +151,15 @@ async def test_log_is_read_in_batches(start: Start, tls: Path) -> None:
     assert 5 <= len(partial.entries)
     assert partial.entries == entries(7, 40)[: len(partial.entries)]
     assert (40, []) == (empty.last, empty.entries)
+
+
+async def test_survey_reports_the_archived_index(start: Start, tls: Path) -> None:
+    member = FakeMember()
+    async with LogSource([f"127.0.0.1:{await start(member)}"], tls / "backup", CLUSTER) as source:
+        source.archived = lambda: (SALT, 17)
+        await source.survey()
+
+    assert (SALT, 17) == member.archived
 
 
 async def test_entry_larger_than_the_batch_size_is_returned(start: Start, tls: Path) -> None:
