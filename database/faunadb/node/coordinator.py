@@ -260,7 +260,10 @@ class Coordinator:
                 self._messenger.send(voter, SnapshotTicket(ticket))
         level = self._disk_admission.local_level()
         through = self._snapshots.tick(self._state.stored, may_start=ticket == GRANTED)
-        self._disk_admission.measured(self._state.stored)
+        measured = self._state.stored
+        if not self._core.storage.has_state:  # The entries wait in the WAL, not in memory.
+            through, measured = self._core.commit, self._core.synced
+        self._disk_admission.measured(measured)
         if scheduler.advance_eviction(through):
             self._effects.step(EvictionAllowed(through))
         if self._disk_admission.local_level() != level:

@@ -16,7 +16,7 @@ Otherwise they would not get the log indexes that the tip has already assigned t
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Corrupt, Malformed, TooManyPending
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -77,6 +77,7 @@ TICK_S = 0.01
 SLEEP_TICKS_MAX = 15
 FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
 TIMEOUT_CHECK_EVERY_TICKS = 10
+_NO_STATE = "This member is being repaired. Nothing was applied. Retry on a new connection."
 
 
 class Member:
@@ -160,6 +161,9 @@ class Member:
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a client's query if its tenant's limits allow it. `reply` is called once."""
+        if not self.core.storage.has_state:
+            reply(TooManyPending(_NO_STATE, retry_after_s=1))
+            return None
         query = self.callers.with_tenant(query)
         tenant, body_bytes = query.tenant, len(query.body)
         if error := self.tenant_admission.admit(tenant, body_bytes, self._clock.monotonic_s()):
@@ -345,6 +349,7 @@ class Member:
             leader_unreached_s=core.leader_unreached_ticks * TICK_S,
             knows_leader=bool(self.leadership.leader_id),
             is_leading=self.leadership.leader is not None,
+            has_state=core.storage.has_state,
         )
         self.readiness.update(sample, self._clock.monotonic_s())
 

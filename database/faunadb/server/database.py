@@ -129,5 +129,5 @@ class MemberDatabase:
         if self.node is None:
             return False
         if scope == "read":
-            return self.node.member.core.commit > 0
+            return self.node.member.core.commit > 0 and self.node.member.core.storage.has_state
         return bool(self.node.member.leadership.leader_id)

@@ -210,11 +210,17 @@ class MemberResponse(msgspec.Struct, frozen=True):
     drain: str | None = None  # "serving", "draining" or "drained"; None without a shutdown delay
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
     serving: str | None = None  # such as "serving", "catching_up" or "no_leader"
+    blocks_election: bool = False  # it has no state, but a newer log than a candidate
+
+    @property
+    def has_state(self) -> bool:
+        """False while the member votes, but needs a snapshot before it can serve or lead."""
+        return self.serving != "no_state"
 
     @property
     def is_behind(self) -> bool:
         """Whether the member runs, but fails its readiness probe until it has caught up."""
-        return self.serving in ("catching_up", "disk_stalled")
+        return self.serving in ("catching_up", "disk_stalled", "no_state")
 
     @property
     def missing_member_ids(self) -> frozenset[int]:
@@ -373,6 +379,11 @@ class Observed(msgspec.Struct, frozen=True):
         """Return the leader's view of a member, or None if it is unknown."""
         members = (self.leader.members or ()) if self.leader else ()
         return next((member for member in members if member.id == member_id), None)
+
+    @property
+    def members_without_state(self) -> list[int]:
+        """The IDs of the members that report a damaged or deleted state, in ascending order."""
+        return sorted(key for key, response in self.responses.items() if not response.has_state)
 
     def without_stale_incarnations(self) -> "Observed":
         """Return a copy in which members of superseded incarnations count as unresponsive.

@@ -186,6 +186,7 @@ class FakeSnapshots:
         self.accepts_writes = self.accepts_deletes = True
         self.is_reclaiming, self.room_bytes = False, 1 << 60
         self.ticks = 0
+        self.sending_to: list[MemberId] = []  # These transfers never end.
         self.stage = SnapshotStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -202,7 +203,7 @@ class FakeSnapshots:
         return SpaceVerdict.FITS if cost.stored <= self.room_bytes else SpaceVerdict.TOO_LARGE
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
-        raise AssertionError("unexpected call: the log is never compacted")
+        self.sending_to.append(request.to)
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
         raise AssertionError("unexpected call: the log is never compacted")
@@ -241,7 +242,12 @@ class Host:
         )
         nonce = peer.nonce
         restored = restore(
-            HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True
+            HardState(Term(1), MemberId(0), Index(1)),
+            None,
+            (first,),
+            applied=Index(0),
+            joined=True,
+            has_state=peer.id not in cluster.without_state,
         )
         self.member = Member(
             identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16, b"k" * 32),
@@ -357,6 +363,7 @@ class Cluster:
     size: int = 1
     delay_ticks: int = 0
     now_s: float = 0.0
+    without_state: tuple[int, ...] = ()
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
     make_memory: Callable[[], MemoryBudget] = MemoryBudget

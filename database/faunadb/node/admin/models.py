@@ -150,6 +150,8 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     leader_commit: int = 0  # the highest commit index that a leader has reported
     lag_ms: int = 0  # age of the oldest entry up to `leader_commit` that is not applied
     serving: ServingState | None = None  # None in state "waiting"
+    # True if this member has no state and no leader, and its log is newer than a candidate's.
+    blocks_election: bool = False
     last: int
     last_term: int  # term of the entry at `last`; logs are compared by (last_term, last)
     open: bool

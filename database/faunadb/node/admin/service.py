@@ -140,7 +140,8 @@ class MemberAdmin:
             commit=core.commit,
             leader_commit=core.leader_commit,
             lag_ms=round(member.readiness.lag_s * 1000),
-            serving=member.readiness.state,
+            serving=member.readiness.state if core.storage.has_state else "no_state",
+            blocks_election=core.storage.blocks_election,
             last=core.last.index,
             last_term=core.last.term,
             open=state.is_open,
@@ -454,7 +455,7 @@ class MemberAdmin:
                     if info
                     else None,
                     receiving_snapshot=self._server.receiving_snapshot(peer.id),
-                    caught_up=is_self or bool(view and view.caught_up),
+                    caught_up=is_self or bool(view and view.caught_up and view.has_state),
                 )
             )
         return tuple(reports)

@@ -17,7 +17,9 @@ from typing import Literal
 
 import msgspec
 
-ServingState = Literal["starting", "serving", "catching_up", "disk_stalled", "no_leader"]
+ServingState = Literal[
+    "starting", "serving", "catching_up", "disk_stalled", "no_leader", "no_state"
+]
 
 LAG_S_MAX = 5.0  # the drivers' default query timeout
 CAUGHT_UP_LAG_S = 2.5  # a member that is catching up serves again below this lag
@@ -37,6 +39,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     - `leader_unreached_s` is the time since a leader last received a response from this member.
     - `knows_leader` is true if a leader has been in contact in the current term.
     - `is_leading` is true on a leader that evaluates queries.
+    - `has_state` is false while the member waits for a snapshot to replace a lost state.
     """
 
     applied: int
@@ -49,6 +52,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     leader_unreached_s: float = 0.0
     knows_leader: bool = True
     is_leading: bool = False
+    has_state: bool = True
 
 
 class _Lag:
@@ -85,7 +89,7 @@ class Readiness:
     @property
     def is_behind(self) -> bool:
         """Whether this member cannot serve, although the rest of the cluster may."""
-        return self.state in ("catching_up", "disk_stalled")
+        return self.state in ("catching_up", "disk_stalled", "no_state")
 
     def update(self, sample: Sample, now_s: float) -> None:
         """Take a sample into account. `now_s` is on the monotonic clock."""
@@ -96,7 +100,7 @@ class Readiness:
         self.lag_s = self._commit_lag.update(applied, sample.leader_commit, since_s, now_s)
         majority_lag_s = self._majority_lag.update(applied, sample.majority_applied, since_s, now_s)
         self._is_starting = self._is_starting and not self._has_started(sample)
-        state = self._decide(sample, majority_lag_s)
+        state = self._decide(sample, majority_lag_s) if sample.has_state else "no_state"
         if state != self.state:
             self.state = state
             self.on_change(state)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from faunadb.errors import TooManyPending
 from faunadb.node.cluster.readiness import (
     CAUGHT_UP_LAG_S,
     LAG_S_MAX,
@@ -239,3 +240,16 @@ def test_restarted_member_is_ready_if_the_quorum_is_lost_before_it_has_caught_up
     cluster.tick(round((LEADER_SILENT_S_MAX + 0.5) * SECONDS))
 
     assert "no_leader" == victim.member.readiness.state
+
+
+def test_member_without_state_refuses_queries_but_completes_the_quorum() -> None:
+    cluster = Cluster(2, without_state=(2,))
+    leader, damaged = cluster.elect(), cluster.hosts[1]
+    leader.data('Collection.create({name: "A"}).name')
+    cluster.tick(SECONDS)
+
+    assert "no_state" == damaged.member.readiness.state
+    assert isinstance(damaged.execute("1"), TooManyPending)
+    assert [2] == leader.snapshots.sending_to
+    assert 0 == damaged.state.applied
+    assert damaged.member.core.base.index > 0, "its entries must leave the memory"

@@ -193,7 +193,9 @@ def watermarks(
     }
     for responder, response in responses.items():
         stored = result.get(responder)
-        current = Watermark(response.last, response.ts_ceiling, now)
+        # A member without a state reports no ceiling.
+        ceiling = stored.ts_ceiling if stored and not response.has_state else response.ts_ceiling
+        current = Watermark(response.last, ceiling, now)
         if response.last and (stored is None or stored.position < current.position):
             result[responder] = current
     return result

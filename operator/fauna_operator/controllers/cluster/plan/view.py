@@ -276,7 +276,7 @@ class View:
         return None if newest.id in self.replacements else newest
 
     def healthy(self, member_id: int) -> bool:
-        """Return whether a member is the leader, or is in contact with it and not far behind."""
+        """Return whether a member is the leader, or has a state and keeps up with the leader."""
         leader, progress = self.observed.leader, self.observed.progress(member_id)
         if leader is not None and leader.member_id == member_id:
             return True
@@ -285,6 +285,7 @@ class View:
             and progress.last_contact_ms is not None
             and progress.last_contact_ms <= CONTACT_MS_MAX
             and progress.lag <= LAG_ENTRIES_MAX
+            and member_id not in self.observed.members_without_state
         )
 
     def in_contact(self, member_id: int) -> bool:

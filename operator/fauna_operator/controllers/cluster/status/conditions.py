@@ -271,10 +271,29 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
         return previous.get("status", ""), previous.get("reason", ""), previous.get("message", "")
     if not observed.responses:
         return "False", "Unreachable", "the operator cannot reach any member"
+    if damage := _damage_without_leader(observed, members):
+        return "False", "QuorumLost", damage
     if len(members) < quorum(voters):
         message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
         return "False", "QuorumLost", message
     return "False", "NoLeader", "members respond, but none of them can reach a majority"
+
+
+def _damage_without_leader(observed: Observed, members: set[int]) -> str:
+    """Describe the damaged states that prevent an election among `members`, or return ""."""
+    damaged = observed.members_without_state
+    if damaged and members <= set(damaged):
+        return (
+            f"members {damaged} have damaged states, and no member with an intact one responds;"
+            " bring such a member back, or restore a backup"
+        )
+    if blocking := [key for key in damaged if observed.responses[key].blocks_election]:
+        return (
+            f"members {blocking} have the newest log but a damaged state, so no leader can be"
+            " elected; bring the previous leader back, or recover from a surviving member, which"
+            " gives up the entries that it lacks"
+        )
+    return ""
 
 
 def _ready(
@@ -382,6 +401,7 @@ def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionStat
     assert config is not None, "the caller checks for a configuration"
     voters_down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
     learners_down = [peer.id for peer in config.learners if not is_reachable(observed, peer.id)]
+    damaged = observed.members_without_state
     satisfied, topology_reason, topology_message = _topology_satisfied(observed)
     required = {
         "NodeShared": spec.scheduling.node_anti_affinity == "Required",
@@ -389,6 +409,7 @@ def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionStat
     }
     checks = (
         (voters_down, "MemberDown", f"the leader cannot reach members {voters_down}"),
+        (damaged, "StateMissing", f"members {damaged} are waiting for a new state from the leader"),
         (
             len(config.voters) < spec.voters,
             "VotersMissing",
@@ -435,7 +456,8 @@ def _quorum_at_risk(observed: Observed) -> ConditionState:
     if config is None:
         return "Unknown", "NoLeader", "the Raft configuration is unknown"
     voters = len(config.voters)
-    healthy = sum(is_reachable(observed, peer.id) for peer in config.voters)
+    intact = {peer.id for peer in config.voters}.difference(observed.members_without_state)
+    healthy = sum(is_reachable(observed, member_id) for member_id in intact)
     if healthy - 1 < quorum(voters):
         return "True", "FaultToleranceZero", f"{healthy} of {voters} voters are healthy"
     return "False", "SurvivesOneLoss", ""

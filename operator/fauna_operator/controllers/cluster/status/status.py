@@ -32,7 +32,7 @@ Status = dict[str, Any]
 
 # Conditions that the archive controller writes. They are copied unchanged.
 FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy", "Recoverable"})
-BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled"}
+BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled", "no_state": "NoState"}
 UNOBSERVED = "Unobserved"
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
 WATERMARK_INTERVAL_LEADERLESS_S = 5.0

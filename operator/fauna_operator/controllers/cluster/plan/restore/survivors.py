@@ -188,6 +188,8 @@ def _confirm_selection(view: View, request: RestoreRequest) -> Choice | Wait | R
         )
     if response is None:
         return Wait(f"the selected survivor, member {member_id}, does not respond")
+    if not response.has_state:
+        return Refuse(f"the state of the selected survivor, member {member_id}, is damaged")
     if response.state != "member":
         return Refuse(
             f"the selected survivor, member {member_id}, reports state {response.state} "
@@ -245,7 +247,8 @@ def candidates(view: View) -> list[MemberResponse]:
             identity.cluster_id,
             identity.incarnation,
         )
-        if usable and same_incarnation and response.state == "member" and response.last:
+        has_data = response.state == "member" and response.last and response.has_state
+        if usable and same_incarnation and has_data:
             eligible.append(response)
     return sorted(eligible, key=lambda a: (*(-part for part in _log_position(a)), a.member_id))
 

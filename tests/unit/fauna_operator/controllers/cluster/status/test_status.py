@@ -88,6 +88,15 @@ def leaderless(responding: int, **overrides: Any) -> Observed:
     return observed(responses=responses, status=before, **overrides)
 
 
+def damaged(observation: Observed, *members: int, blocks_election: bool = False) -> Observed:
+    responses = {
+        key: msgspec.structs.replace(response, serving="no_state", blocks_election=blocks_election)
+        for key, response in observation.responses.items()
+        if key in members
+    }
+    return msgspec.structs.replace(observation, responses={**observation.responses, **responses})
+
+
 def condition(found: dict[str, Any], kind: str) -> tuple[str, str]:
     entry = next(entry for entry in found["conditions"] if entry["type"] == kind)
     return entry["status"], entry["reason"]
@@ -118,6 +127,10 @@ def status_for(observation: Observed, plan: Plan = EMPTY_PLAN, **overrides: Any)
         (observed(contact_ms=None), "Available", ("True", "QuorumDegraded")),
         (observed(contact_ms=60_000), "Degraded", ("True", "MemberDown")),
         (observed(contact_ms=60_000), "QuorumAtRisk", ("True", "FaultToleranceZero")),
+        (damaged(observed(), 3), "Available", ("True", "QuorumHealthy")),
+        (damaged(observed(), 3), "Degraded", ("True", "StateMissing")),
+        (damaged(observed(), 3), "QuorumAtRisk", ("True", "FaultToleranceZero")),
+        (damaged(leaderless(2), 2), "Available", ("False", "NoLeader")),
         (observed(), "QuorumAtRisk", ("False", "SurvivesOneLoss")),
         (observed(writes_enabled=False), "Available", ("False", "Bootstrapping")),
         (observed(status_identity=None, responses={}), "Available", ("False", "Bootstrapping")),
@@ -133,6 +146,20 @@ def test_condition_reflects_observation(
     observation: Observed, kind: str, expected: tuple[str, str]
 ) -> None:
     assert expected == condition(status_for(observation), kind)
+
+
+@pytest.mark.parametrize(
+    ("observation", "advice"),
+    [
+        (damaged(leaderless(2), 2, blocks_election=True), "bring the previous leader back"),
+        (damaged(leaderless(3), 1, 2, 3), "restore a backup"),
+    ],
+)
+def test_damage_that_prevents_an_election_is_named(observation: Observed, advice: str) -> None:
+    conditions = status_for(observation)["conditions"]
+    (available,) = [entry for entry in conditions if entry["type"] == "Available"]
+    assert "QuorumLost" == available["reason"]
+    assert advice in available["message"]
 
 
 def test_ready_pods_without_leader_are_not_available() -> None:

@@ -183,6 +183,22 @@ def test_restarted_operator_uses_leaderless_time_reported_by_members(
     assert proceeds == line.startswith("report back Fencing")
 
 
+def test_recovery_passes_over_a_member_without_state_and_reports_its_entries() -> None:
+    found = view(
+        response(1, 9),
+        response(2, 12, serving="no_state"),
+        restore=request(AUTO),
+        pods=(pod(1), pod(2)),
+        pvcs=(pvc(1), pvc(2)),
+        watermarks={2: Watermark(12, 0, NOW)},
+    )
+
+    (action,) = recover(found).actions
+
+    assert isinstance(action, UpdateRestoreStatus)
+    assert (1, 10) == (action.status.member, action.status.lost_from_index)
+
+
 def test_recovery_waits_while_member_follows_unreachable_leader() -> None:
     follower = response(1, 9, leader=Peer(2, ""))
 
