@@ -96,7 +96,7 @@ class SimSnapshots:
     def retain_log(self, raft: StorageView, now_s: Callable[[], float]) -> None:
         """Keep log for other members, but so little that some still need a snapshot."""
         self._policy.retention = LogRetention(
-            self._directory.wal, raft, now_s, bytes_max=self._retention_bytes
+            self._directory, raft, now_s, bytes_max=self._retention_bytes
         )
 
     # ------------------------------------------------------------ SnapshotService

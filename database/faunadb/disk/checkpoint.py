@@ -52,6 +52,7 @@ class Checkpoint(msgspec.Struct, frozen=True):
     description: Description = Description()  # it remains when the state is deleted
     is_received: bool = False  # the log may not have been restarted after the applied entry yet
     log_end: WalPosition | None = None  # set by a clean shutdown
+    archived: int | None = None  # the last index in the log archive, if an archiver reports it
 
 
 def read_checkpoint(files: Files) -> Checkpoint:
@@ -89,11 +90,13 @@ class Checkpointer:
         *,
         due_bytes: int,
         is_received: bool = False,
+        archived: int | None = None,
     ) -> None:
         self._files, self._state, self._describe = files, state, describe
         self._due_bytes = due_bytes
         self.run: Runner = _run_now
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
+        self.archived = archived  # likewise
         self.durable = Checkpoint()
         self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
         self._pins: list[Pin] = []  # of the durable checkpoint and the running one
@@ -145,7 +148,9 @@ class Checkpointer:
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())
-        return Checkpoint(state.number, pin.image, description, self.is_received, log_end)
+        return Checkpoint(
+            state.number, pin.image, description, self.is_received, log_end, self.archived
+        )
 
     def _store(self, engine: Engine, checkpoint: Checkpoint) -> None:
         engine.force_sync()

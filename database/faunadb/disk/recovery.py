@@ -75,11 +75,14 @@ def recover(
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    scan = scan_log(files, identity, limits)
     retained, notes = list_snapshots(files, identity)
+    states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
+    rebuild_from = retained[0].id.index if retained else 0
+    scan = scan_log(
+        files, identity, limits, min(checkpoint.description.applied.index, rebuild_from)
+    )
     if scan.torn_tail:
         notes.append(scan.torn_tail)
-    states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
     _remove_temporary_files(files)  # only now that the formats of the other files are known
     if scan.newest is None and (states.newest() or checkpoint.state or retained):
         raise Corrupt("log", "the directory contains a state or a snapshot but no log")
@@ -93,7 +96,12 @@ def recover(
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
     due_bytes = checkpoint_bytes(limits.segment_bytes)
     checkpoints = Checkpointer(
-        files, state, describe, due_bytes=due_bytes, is_received=checkpoint.is_received
+        files,
+        state,
+        describe,
+        due_bytes=due_bytes,
+        is_received=checkpoint.is_received,
+        archived=None if needs_new_incarnation(scan, identity) else checkpoint.archived,
     )
     states.remove(lambda other: other < state.number)
     description = checkpoints.durable.description

@@ -158,7 +158,7 @@ class RunningMember:
     def _create_retention(self, core: Core) -> LogRetention:
         mib = self.settings.tuning.log_retention_mib
         bytes_max = default_bytes_max(self.files.total_bytes()) if mib is None else mib * MIB
-        return LogRetention(self.directory.wal, core.storage, time.monotonic, bytes_max=bytes_max)
+        return LogRetention(self.directory, core.storage, time.monotonic, bytes_max=bytes_max)
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""

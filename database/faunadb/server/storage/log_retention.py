@@ -6,7 +6,7 @@ a snapshot, and spare the archive a gap. They are kept up to a limit, and only w
 
 from collections.abc import Callable
 
-from faunadb.disk.wal.writer import Wal
+from faunadb.disk.directory import DataDirectory
 from faunadb.raft.core import StorageView
 from faunadb.raft.entries import Index
 
@@ -24,15 +24,23 @@ class LogRetention:
     """Decides how far one member's log is compacted. `now_s` is a monotonic clock."""
 
     def __init__(
-        self, wal: Wal, raft: StorageView, now_s: Callable[[], float], *, bytes_max: int
+        self,
+        directory: DataDirectory,
+        raft: StorageView,
+        now_s: Callable[[], float],
+        *,
+        bytes_max: int,
     ) -> None:
-        self._wal, self._raft, self._now_s, self._bytes_max = wal, raft, now_s, bytes_max
-        self._archived: Index | None = None
+        self._wal, self._checkpoints = directory.wal, directory.checkpoints
+        self._raft, self._now_s, self._bytes_max = raft, now_s, bytes_max
         self._archived_at_s = now_s()
 
     def record_archived(self, index: Index) -> None:
-        """Keep the entries after `index`, which is the last one that the archive has."""
-        self._archived, self._archived_at_s = index, self._now_s()
+        """Keep the entries after `index`, which is the last one that the archive has.
+
+        The next checkpoint stores the index, so that it outlasts a restart.
+        """
+        self._checkpoints.archived, self._archived_at_s = index, self._now_s()
 
     def compaction_index(self, through: Index, *, is_short: bool) -> Index:
         """Return the index for `Log.compact`, given that this member needs none before `through`.
@@ -42,10 +50,10 @@ class LogRetention:
         if not self._raft.may_compact:
             return Index(0)
         if self._now_s() - self._archived_at_s >= ARCHIVER_SILENT_S_MAX:
-            self._archived = None
+            self._checkpoints.archived = None
         needed_after = self._raft.log_needed_after
-        if self._archived is not None:
-            needed_after = min(needed_after, self._archived)
+        if (archived := self._checkpoints.archived) is not None:
+            needed_after = min(needed_after, Index(archived))
         if is_short or needed_after >= through:
             return through
         return max(needed_after, self._wal.index_keeping(self._bytes_max, through))

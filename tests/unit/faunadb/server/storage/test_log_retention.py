@@ -38,7 +38,7 @@ def storage_with_log() -> Storage:
 
 def retention_of(storage: Storage, peers: Peers, bytes_max: int = 1 << 20) -> LogRetention:
     view = cast("StorageView", peers)
-    return LogRetention(storage.opened.wal, view, lambda: peers.now_s, bytes_max=bytes_max)
+    return LogRetention(storage.opened, view, lambda: peers.now_s, bytes_max=bytes_max)
 
 
 @pytest.mark.parametrize(("member", "archived"), [(30, None), (30, 60), (60, 30), (100, 30)])
@@ -69,6 +69,17 @@ def test_shortage_of_space_overrides_retention() -> None:
 def test_member_without_state_does_not_compact_even_if_space_is_short() -> None:
     retention = retention_of(storage_with_log(), Peers(may_compact=False))
     assert 0 == retention.compaction_index(LAST, is_short=True)
+
+
+def test_restart_keeps_the_archived_index_and_does_not_read_the_kept_log() -> None:
+    storage = storage_with_log()
+    storage.commit_and_apply()
+    storage.opened.snapshots.take(storage.opened.engine)
+    retention_of(storage, Peers()).record_archived(Index(30))
+    storage.stop()
+    assert storage.open().recovered.entries[0].index > 80
+    assert 30 == retention_of(storage, Peers()).compaction_index(LAST, is_short=False)
+    assert next(read_committed(storage.disk, Index(31), 1)).prev
 
 
 def test_silent_archiver_is_forgotten() -> None:
