@@ -151,7 +151,7 @@ MUTATIONS = (
     Mutation(
         name="start does not return to the checkpoint",
         file="disk/recovery.py",
-        old="self._engines.revert(state_path(checkpoint.state), checkpoint.image)",
+        old="self._engines.revert(path, checkpoint.image)",
         new="True",
         test=f"{TESTS}/test_recovery.py::test_state_returns_to_its_checkpoint_after_a_crash[True]",
         violations=("must not be opened",),
