@@ -232,9 +232,6 @@ def _protected_fields(layer: Manifest) -> Iterator[str]:
     fields = [field for field in PROTECTED_CONTAINER_FIELDS if field in own]
     fields += [f"{p}.{each}" for p in PROBES for each in PROBE_HANDLERS if each in own.get(p, ())]
     fields += [
-        f"the variable {each['name']}" for each in own.get("env", ()) if each["name"] == "POD_UID"
-    ]
-    fields += [
         f"a mount at {mount['mountPath']}"
         for mount in own.get("volumeMounts", ())
         if _overlaps_protected_directory(mount["mountPath"])

@@ -177,7 +177,6 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(() if desired.spec.server.http2 else ("--no-http2",)),
             *(("--pause-background-work",) if desired.spec.server.pause_background_work else ()),
         ],
-        "env": [{"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}],
         "ports": [
             {"name": "client", "containerPort": names.CLIENT_PORT},
             {"name": "admin", "containerPort": names.ADMIN_PORT},

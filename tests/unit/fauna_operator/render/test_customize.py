@@ -130,7 +130,6 @@ def test_probe_timings_apply_only_to_pods_that_have_the_probe() -> None:
             for path in ("//etc/faunadb", "/tmp/../backups/", "var/./lib/faunadb", "/etc", "/")
         ),
         (own(volumeDevices=[{"name": "x", "devicePath": "/backups"}]), "volumeDevices of"),
-        (own(env=[{"name": "A"}, {"name": "POD_UID"}]), "the variable POD_UID"),
         *(
             ({"spec": spec}, "a second container faunadb")
             for spec in (

@@ -78,7 +78,7 @@ def test_plain_drain_and_autoscaler_can_evict_the_permanent_pods() -> None:
 
 def test_secrets_are_not_passed_in_environment_variables() -> None:
     (container,) = member_pod(desired(), IDENTITY, 1)["spec"]["containers"]
-    assert [] == [e for e in container["env"] if "secretKeyRef" in e.get("valueFrom", {})]
+    assert [] == [e for e in container.get("env", ()) if "secretKeyRef" in e.get("valueFrom", {})]
 
 
 def test_member_pods_differ_only_in_id_and_derived_names() -> None:
