@@ -258,14 +258,17 @@ def check_feature_level(level: int, supported_level: int) -> None:
 class StateHash:
     """An incremental state hash. Pairs may be added in any order.
 
-    The caller must leave out the metadata record.
+    It continues from `digest`. The caller must leave out the metadata record.
     """
 
-    def __init__(self) -> None:
-        self._total = 0
+    def __init__(self, digest: bytes = b"") -> None:
+        self._total = int.from_bytes(digest, "big")
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         self._total += _sum_hashes(pairs)
+
+    def remove(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+        self._total -= _sum_hashes(pairs)
 
     def digest(self) -> bytes:
         """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""

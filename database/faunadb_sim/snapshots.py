@@ -18,6 +18,7 @@ from typing import NamedTuple, Protocol
 from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.stream.sender import SenderLimits
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, SpaceVerdict, WriteCost
@@ -36,7 +37,8 @@ from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
 DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
 NEVER_DUE_BYTES = 2**60
-COMPACTION_STEP_PAIRS = 20  # so that many writes arrive during a compaction
+# Small blocks, so that many writes arrive during a transfer.
+SENDER_LIMITS = SenderLimits(pairs_bytes=3_000, block_bytes=9_000, backlog_bytes=20_000)
 
 
 class Target(Protocol):
@@ -84,7 +86,7 @@ class SimSnapshots:
             log,
             entries_kept=options.log_entries_kept,
             log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
-            compaction_step_pairs=COMPACTION_STEP_PAIRS,
+            sender_limits=SENDER_LIMITS,
         )
         self._retention_bytes = 1000 * options.log_entries_kept
         self._thread = _SnapshotThread(later)
@@ -127,7 +129,7 @@ class SimSnapshots:
             if plan.take:
                 self._submit_take()
             if plan.compact:
-                steps = self._policy.compact(lambda: self._is_take_wanted, lambda: False)
+                steps = self._policy.compact(lambda: self._is_take_wanted)
                 self._thread.submit("compaction", 0, partial(self._compact, steps))
             else:
                 self._thread.submit("snapshot work done", 0, self._end_planned_work)
@@ -163,7 +165,7 @@ class SimSnapshots:
             self._scheduler.coverage["state compacted"] += 1
             self._remove_old_state()
         elif step is not Pause.YIELD:
-            self._thread.submit("compaction I/O", delay_us, step)
+            step()  # at once, so that a shutdown finds no open transaction; its time passes below
         self._thread.submit("compaction step", delay_us, resume)
 
     def _remove_old_state(self) -> None:

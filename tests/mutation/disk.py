@@ -331,10 +331,50 @@ MUTATIONS = (
         test=f"{TESTS}/test_space.py::test_idempotency_records_leave_room_for_the_next_snapshot",
     ),
     Mutation(
+        name="write during the read of a block is not recorded",
+        file="disk/stream/sender.py",
+        old="next_key if self._reading is None else None",
+        new="next_key",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_receiver_ends_with_the_senders_state",
+    ),
+    Mutation(
+        name="resumed transfer forgets the changes of lost blocks",
+        file="disk/stream/sender.py",
+        old="changed.update(self._sent.pop().changed)",
+        new="self._sent.pop()",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_receiver_ends_with_the_senders_state",
+    ),
+    Mutation(
+        name="snapshot ends while changes are unsent",
+        file="disk/stream/sender.py",
+        old="if self.next_key is None and not self.unread:",
+        new="if self.next_key is None:",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_receiver_ends_with_the_senders_state",
+    ),
+    Mutation(
+        name="snapshot is not compared with its metadata record",
+        file="disk/stream/receiver.py",
+        old="if _summary(totals) != _summary(record):",
+        new="if False:",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_altered_block_never_yields_another_state",
+    ),
+    Mutation(
+        name="metadata record of a snapshot is not checked against its digest",
+        file="disk/stream/receiver.py",
+        old="if keys.digest(block.metadata) != block.metadata_digest:",
+        new="if False:",
+        test="tests/unit/faunadb/disk/stream/test_transfer.py"
+        "::test_altered_block_never_yields_another_state",
+    ),
+    Mutation(
         name="writes during a compaction miss the copy",
         file="disk/live_state.py",
-        old="        copy.mirror(recorder.changes)",
-        new="        pass",
+        old="            sender.record(recorder.changes)",
+        new="            pass",
         test="tests/unit/faunadb/server/storage/test_compactor.py"
         "::test_copy_includes_the_writes_made_during_it",
     ),

@@ -31,6 +31,7 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Token, Write
 from faunadb.store.keyspace.ports import Reader
 from faunadb_sim.disk import SimDisk, SimEngines
+from support.disk.streams import write_metadata
 
 LIMITS = WalLimits(segment_bytes=8192, start_bytes=4096)
 CLUSTER, SALT = b"c" * 16, b"s" * 16
@@ -208,11 +209,12 @@ class StoredMember:
         if through <= self.applied:
             return
         at = next(i for i in self.reported.ids if i.index == through)
-        with self.opened.engine.write() as writer:
+        with self.opened.state.write() as writer:
             writer.put_many(
                 [(b"k%06d" % i, b"%d" % i) for i in range(self.applied + 1, through + 1)]
             )
             writer.put_many(describe_pairs(at))
+            write_metadata(writer, (at.term, at.index))
         self.applied = through
 
     def commit_and_apply(self) -> None:

@@ -1,4 +1,8 @@
-"""The steps of an online compaction of the state file. `disk/live_state.py` describes the method.
+"""The steps of an online compaction of the state file.
+
+LMDB reuses free pages but never returns them to the file system. A compaction therefore streams a
+snapshot (`disk/stream/`) into a new, tightly packed file on the same volume. The last block is
+copied on the event loop, in the same step as the switch to the new file, so it misses no write.
 
 `Compactor.run` is a generator that the driver advances on the member's event loop, so that the
 simulator can run it too. Each step is short. Work that blocks on the disk is yielded as a function,
@@ -8,15 +12,19 @@ The member can crash after any step. A restart uses the old state until the new 
 checkpoint (safety rule 30 in `docs/internals/safety.md`).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from enum import Enum, auto
 from functools import partial
 from typing import Literal
 
 from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.live_state import STEP_PAIRS_MAX, StateCopy
 from faunadb.disk.ports import PACE_BYTES
+from faunadb.disk.stream.receiver import Receiver
+from faunadb.disk.stream.sender import NEVER_INDEX, BlockRead, Sender, SenderLimits, StreamAborted
+from faunadb.errors import Corrupt
 from faunadb.store.replicated.metadata import read_metadata
+
+LAST_BLOCK_BYTES_MAX = 64 * 1024  # the changes that may be copied on the event loop
 
 
 class Pause(Enum):
@@ -32,8 +40,8 @@ Step = Callable[[], None] | Pause
 class Compactor:
     """Compacts the state of one data directory, and keeps the results for status reports."""
 
-    def __init__(self, directory: DataDirectory, *, step_pairs: int = STEP_PAIRS_MAX) -> None:
-        self._directory, self._step_pairs = directory, step_pairs
+    def __init__(self, directory: DataDirectory, limits: SenderLimits) -> None:
+        self._directory, self._limits = directory, limits
         self.is_requested = False  # by an administrator
         self.is_running = False
         self.completed = 0
@@ -58,15 +66,14 @@ class Compactor:
 
     def copied_bytes(self) -> int:
         """Return the size of the new state file, or 0 if none is being written."""
-        copy = self._directory.state.copy
-        return 0 if copy is None else copy.target.usage().file_bytes
+        return 0 if self._built is None else self._built.engine.usage().file_bytes
 
     def fail(self, error: str) -> None:
         """Record that a compaction failed or cannot start."""
         self.is_requested, self.error = False, error
 
-    def run(self, is_cancelled: Callable[[], bool], is_late: Callable[[], bool]) -> Iterator[Step]:
-        """Compact the state. `is_late` ends a step early. Raises `Corrupt` for a damaged state.
+    def run(self, is_cancelled: Callable[[], bool]) -> Iterator[Step]:
+        """Compact the state. Raises `Corrupt` if it is damaged.
 
         A failure to write the new file only ends the compaction and sets `error`. A request stays
         pending if the compaction is cancelled.
@@ -74,46 +81,55 @@ class Compactor:
         directory = self._directory
         self.is_running, self.error = True, ""
         yield partial(self._attempt, self._create)
-        built, self._built = self._built, None
-        if built is not None:
-            yield from self._wait_for_commit()
-            copy = directory.state.copy = StateCopy(directory.engine, built.engine, built.number)
-            yield from self._fill(copy, is_cancelled, is_late)
-            yield from self._wait_for_commit()
-            if self._may_continue(copy, is_cancelled):
+        if (built := self._built) is not None:
+            sender = Sender(directory.state, b"compaction", self._limits)
+            directory.state.senders.append(sender)
+            try:
+                is_complete = yield from self._fill(sender, built, is_cancelled)
+            except StreamAborted as error:
+                is_complete = False
+                self.fail(f"the compaction was aborted: {error}")
+            directory.state.senders.remove(sender)
+            self._built = None
+            if is_complete:
                 directory.swap_state(built)
                 file_bytes = built.engine.usage().file_bytes
                 self._overhead_bytes = max(0, file_bytes - self._stored_bytes())
                 yield Pause.SWITCHED
                 self.is_requested, self.completed = False, self.completed + 1
             else:
-                directory.state.copy = None
                 yield partial(directory.discard_state, built)
         self.is_running = False
 
-    def _wait_for_commit(self) -> Iterator[Step]:
-        while self._directory.state.is_writing:
-            yield Pause.YIELD
-
     def _fill(
-        self, copy: StateCopy, is_cancelled: Callable[[], bool], is_late: Callable[[], bool]
-    ) -> Iterator[Step]:
-        synced_bytes = 0
-        while self._may_continue(copy, is_cancelled) and not copy.is_complete:
-            copy.step(is_late, self._step_pairs)
-            if copy.is_complete or copy.target.written_bytes() - synced_bytes >= PACE_BYTES:
-                # One sync of the whole file would delay the WAL's.
-                synced_bytes = copy.target.written_bytes()
-                yield partial(self._attempt, copy.target.force_sync)
-            else:
+        self, sender: Sender, built: BuiltState, is_cancelled: Callable[[], bool]
+    ) -> Generator[Step, None, bool]:
+        """Copy the state. Return True in the step in which `built` has become equal to it."""
+        target, receiver, synced_bytes = built.engine, Receiver(built.engine), 0
+        while not (self.error or is_cancelled()):
+            is_last = sender.has_sent_all_pairs and sender.backlog_bytes <= LAST_BLOCK_BYTES_MAX
+            if is_last and self._directory.state.is_writing:
                 yield Pause.YIELD
-        if self._may_continue(copy, is_cancelled):
-            copy.verify()
-
-    def _may_continue(self, copy: StateCopy, is_cancelled: Callable[[], bool]) -> bool:
-        if copy.error is not None:
-            self.fail(f"cannot write the new state file: {copy.error}")
-        return not (self.error or is_cancelled())
+                continue
+            had_sent_all_pairs = sender.has_sent_all_pairs
+            read = sender.begin_block(0 if is_last else NEVER_INDEX)
+            copy = partial(self._attempt, partial(_copy, read, receiver))
+            if is_last:
+                copy()
+            else:
+                yield copy
+            sender.end_block(read)
+            sender.acknowledge(read.position)
+            if receiver.record is not None:
+                return True
+            is_sync_due = target.written_bytes() - synced_bytes >= PACE_BYTES
+            if is_sync_due or sender.has_sent_all_pairs != had_sent_all_pairs:
+                # One sync of the whole file would delay the WAL's.
+                synced_bytes = target.written_bytes()
+                yield partial(self._attempt, target.force_sync)
+            elif is_last or not had_sent_all_pairs:
+                yield Pause.YIELD
+        return False
 
     def _create(self) -> None:
         self._built = self._directory.create_state()
@@ -127,3 +143,10 @@ class Compactor:
     def _stored_bytes(self) -> int:
         with self._directory.engine.read() as reader:
             return read_metadata(reader).stored_bytes
+
+
+def _copy(read: BlockRead, receiver: Receiver) -> None:
+    try:
+        receiver.add(read.run())
+    except Corrupt as error:  # both sides are this member's, so a mismatch is damage to its state
+        raise Corrupt("state", f"a compaction failed: {error.detail}") from error

@@ -9,7 +9,6 @@ The member has already closed its read views, and every other reader runs on the
 """
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -28,7 +27,7 @@ from faunadb.server.storage.scrubber import Scrubber, VerifyHash
 from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
-COMPACTION_STEP_S = 0.002  # the time that one step may read, and the pause after it
+COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
 
 
@@ -181,20 +180,14 @@ class SnapshotManager:
                 self._has_work.clear()
 
     async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
-        until_s = 0.0
-
-        def is_late() -> bool:
-            return time.monotonic() >= until_s
-
-        for step in self.policy.compact(lambda: bool(self._take_requests), is_late):
+        for step in self.policy.compact(lambda: bool(self._take_requests)):
             if step is Pause.YIELD:
-                await asyncio.sleep(COMPACTION_STEP_S)
+                await asyncio.sleep(COMPACTION_PAUSE_S)
             elif step is Pause.SWITCHED:
                 await asyncio.sleep(OLD_STATE_GRACE_S)
                 await self._remove_old_state(loop)
             else:
                 await loop.run_in_executor(self._executor, step)
-            until_s = time.monotonic() + COMPACTION_STEP_S
 
     async def _send_loop(self) -> None:
         while True:

@@ -25,10 +25,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.live_state import STEP_PAIRS_MAX
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
+from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
@@ -77,7 +77,7 @@ class SnapshotPolicy:
 
     `entries_kept` and `memory_bytes` limit the applied entries that stay in memory. `log_bytes_min`
     is the least amount of log that makes a snapshot due, which by default depends on the volume.
-    They and `compaction_step_pairs` can be lowered for small test workloads.
+    They and `sender_limits` can be lowered for small test workloads.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class SnapshotPolicy:
         entries_kept: int = LOG_ENTRIES_KEPT,
         memory_bytes: int = LOG_MEMORY_BYTES,
         log_bytes_min: int | None = None,
-        compaction_step_pairs: int = STEP_PAIRS_MAX,
+        sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
         self._directory, self._files, self._log = directory, files, log
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
@@ -104,7 +104,7 @@ class SnapshotPolicy:
         self._may_start = False  # the due work may run now
         self._is_dropping = False
         self._has_old_state = False  # a replaced state has not been deleted yet
-        self.compactor = Compactor(directory, step_pairs=compaction_step_pairs)
+        self.compactor = Compactor(directory, sender_limits)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
         entries, applied = directory.recovered.entries, directory.recovered.state_applied
@@ -352,9 +352,7 @@ class SnapshotPolicy:
 
     # ------------------------------------------------------------ compacting
 
-    def compact(
-        self, is_snapshot_wanted: Callable[[], bool], is_late: Callable[[], bool]
-    ) -> Iterator[Step]:
+    def compact(self, is_snapshot_wanted: Callable[[], bool]) -> Iterator[Step]:
         """Yield the steps of a compaction. After `Pause.SWITCHED`, the driver calls `remove_old`.
 
         The compaction gives way to an install, and to a snapshot that is requested or urgent.
@@ -367,7 +365,7 @@ class SnapshotPolicy:
 
         if is_cancelled():
             return
-        for step in self.compactor.run(is_cancelled, is_late):
+        for step in self.compactor.run(is_cancelled):
             self._has_old_state |= step is Pause.SWITCHED
             yield step
             if self._must_drop_older():
@@ -421,6 +419,7 @@ class SnapshotPolicy:
     ) -> None:
         """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
         _, done = self._installs[token.sequence]
+        self._directory.state.abort_senders()
         on_swapped(self._directory.swap_state(built))
         self._snapshot_written_bytes = self._directory.state.written_bytes()
         self._has_old_state = True

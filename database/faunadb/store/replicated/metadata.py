@@ -87,8 +87,11 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
 def read_metadata(reader: Reader) -> StateMetadata:
     """Return the metadata, or that of an empty state. Raises `Malformed`, `UnsupportedFormat`."""
     raw = reader.get(_KEY)
-    if raw is None:
-        return StateMetadata()
+    return StateMetadata() if raw is None else decode_metadata(raw)
+
+
+def decode_metadata(raw: bytes) -> StateMetadata:
+    """Decode the value of `metadata_pair`. Raises `Malformed` or `UnsupportedFormat`."""
     if not raw:
         raise Malformed("state metadata is empty")
     check_format("the state", raw[0], _FORMAT)

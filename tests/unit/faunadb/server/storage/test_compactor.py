@@ -8,12 +8,15 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.live_state import LiveState, StateCopy
-from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.files import DirectoryFiles
+from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.stream.sender import SenderLimits
+from faunadb.errors import Corrupt
 from faunadb.server.storage.compactor import Compactor, Pause, Step
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import PowerLoss, SimDisk
-from support.disk.member import Storage
+from support.disk.member import Storage, StoredMember
+from support.disk.streams import write_metadata
 
 
 def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
@@ -30,12 +33,12 @@ def filled_storage() -> Storage:
     return storage
 
 
-def start(storage: Storage) -> tuple[Compactor, Iterator[Step]]:
-    compactor = Compactor(storage.opened, step_pairs=5)
-    return compactor, compactor.run(lambda: False, lambda: False)
+def start(storage: StoredMember) -> tuple[Compactor, Iterator[Step]]:
+    compactor = Compactor(storage.opened, SenderLimits(pairs_bytes=500))
+    return compactor, compactor.run(lambda: False)
 
 
-def finish(storage: Storage, steps: Iterator[Step]) -> None:
+def finish(storage: StoredMember, steps: Iterator[Step]) -> None:
     for step in steps:
         if step is Pause.SWITCHED:
             storage.checkpoint()
@@ -44,22 +47,45 @@ def finish(storage: Storage, steps: Iterator[Step]) -> None:
             step()
 
 
-def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
-    rng, state = Random(1), LiveState(LmdbEngine(tmp_path, "old"), 1)
-    keys = [b"%05d" % number for number in range(2000)]
-    with state.write() as writer:
-        writer.put_many((key, bytes(500)) for key in keys)
-    with state.write() as writer:
-        writer.delete_many(rng.sample(keys, 1500))
-    copy = state.copy = StateCopy(state.engine, LmdbEngine(tmp_path, "new"), 2)
-    while not copy.is_complete:
-        copy.step(lambda: False, 20)
-        with state.write() as writer:
-            writer.put_many((key, rng.randbytes(8)) for key in rng.sample(keys, 3))
-            writer.delete_many(rng.sample(keys, 3))
+def lmdb_storage(path: Path) -> StoredMember:
+    storage = StoredMember(DirectoryFiles(path), LmdbEngines(path), Random(2))
+    storage.open()
+    return storage
 
-    assert pairs_of(state) == pairs_of(copy.target)
-    assert copy.target.data_bytes() < state.engine.data_bytes() // 2
+
+def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
+    rng, storage = Random(1), lmdb_storage(tmp_path)
+    state, keys = storage.opened.state, [b"%05d" % number for number in range(400)]
+    with state.write() as writer:
+        writer.put_many((key, bytes(1000)) for key in keys)
+    with state.write() as writer:
+        writer.delete_many(rng.sample(keys, 350))
+        write_metadata(writer, (1, 1))
+    file_bytes, expected = state.engine.data_bytes(), pairs_of(state)
+    compactor, steps = start(storage)
+    for step in steps:
+        assert expected == pairs_of(state)
+        with state.write() as writer:
+            writer.put_many([(rng.choice(keys), rng.randbytes(8))])
+            writer.delete_many([rng.choice(keys)])
+            write_metadata(writer, (1, 1))
+        expected = pairs_of(state)
+        finish(storage, iter([step]))
+
+    assert 1 == compactor.completed
+    assert state.engine.data_bytes() < file_bytes // 2
+    assert not state.senders
+
+
+def test_compaction_reports_pairs_that_do_not_match_the_state_hash() -> None:
+    storage = filled_storage()
+    with storage.opened.state.write() as writer:
+        writer.delete_many([b"k000003"])
+
+    with pytest.raises(Corrupt) as raised:
+        finish(storage, start(storage)[1])
+
+    assert "state" == raised.value.reason
 
 
 @pytest.mark.parametrize("loses_power", [False, True])
@@ -87,14 +113,16 @@ def test_crash_at_any_step_of_a_compaction_leaves_a_complete_state(loses_power: 
     assert operation > 5
 
 
-def test_compaction_waits_for_an_open_write_transaction() -> None:
-    """The transaction began without the copy, which would therefore miss it."""
-    storage = filled_storage()
+def test_compaction_waits_for_an_open_write_transaction(tmp_path: Path) -> None:
+    """The transaction began before the compaction, and commits to the old file."""
+    storage = lmdb_storage(tmp_path)
+    engine = storage.opened.engine
     compactor, steps = start(storage)
     with storage.opened.state.write() as writer:
         writer.put_many([(b"a", b"new")])
+        write_metadata(writer, (1, 1))
         finish(storage, islice(steps, 50))
-        assert storage.opened.state.copy is None
+        assert engine is storage.opened.engine
     finish(storage, steps)
 
     assert (1, b"new") == (compactor.completed, pairs_of(storage.opened.state)[b"a"])
