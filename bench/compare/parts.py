@@ -268,7 +268,7 @@ def _take_snapshot(member: MemberProcess) -> int:
     context = client_context(member.operator_tls)
     url = f"{member.address.admin_endpoint}/snapshot?fresh=true"
     with httpx.stream("GET", url, verify=context, timeout=CATCH_UP_S_MAX, trust_env=False) as reply:
-        return int(reply.raise_for_status().headers["content-length"])
+        return int(reply.raise_for_status().headers["x-fauna-snapshot-bytes"])
 
 
 PARTS: Mapping[str, Callable[[Settings], Sequence[Session]]] = {

@@ -89,7 +89,7 @@ class SpaceVerdict(Enum):
     """Whether a write fits on a volume."""
 
     FITS = auto()
-    WAIT = auto()  # not yet, but the member is getting space back
+    WAIT = auto()  # not yet: the member is getting space back, or a transfer must catch up
     TOO_LARGE = auto()  # a smaller write would fit
     THROTTLED = auto()  # not until the idempotency records of earlier writes have expired
     REFUSED = auto()

@@ -33,7 +33,7 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, Scheduler
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom
 
 DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
 NEVER_DUE_BYTES = 2**60
@@ -84,6 +84,8 @@ class SimSnapshots:
             directory,
             files,
             log,
+            now_s=lambda: scheduler.now_us / US_PER_S,
+            random_bytes=SimRandom(scheduler).bytes,
             entries_kept=options.log_entries_kept,
             log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
             sender_limits=SENDER_LIMITS,

@@ -8,6 +8,7 @@ enforces the requirement on every other path, including unknown ones.
 """
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from time import monotonic
@@ -17,6 +18,7 @@ import msgspec
 from aiohttp import web
 
 from faunadb.api.ports import Administration, Audit, SnapshotStream, no_audit
+from faunadb.disk.stream.blocks import Position
 from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
 from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, ServerTls
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
@@ -50,7 +52,6 @@ _STATUS: dict[str, int] = {
     "already_initialized": 409,
     "voters_missing": 409,
     "log_gone": 410,
-    "snapshot_gone": 412,
     "request_size_exceeded": 413,
     "waiting": 503,
     "unavailable": 503,
@@ -232,18 +233,11 @@ class AdminServer:
         return _json_response(report)
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
-        audit = self._auditor(request)
-        offset, digest = _parse_range(request)
-        fresh = _parse_fresh(request)
-        if fresh and digest is not None:
-            raise AdminError("invalid_request", "fresh=true cannot be combined with If-Match")
-        stream = await self._administration.snapshot(offset, digest, fresh=fresh)
-        response = web.StreamResponse(
-            status=206 if offset else 200, headers=_snapshot_headers(stream, offset)
-        )
-        response.content_length = stream.size_bytes - offset
+        audit, after = self._auditor(request), _parse_position(request)
+        stream = await self._administration.snapshot(after, fresh=_parse_fresh(request))
+        response = web.StreamResponse(headers=_snapshot_headers(stream))
         try:
-            audit("snapshot.download", index=stream.index, digest=stream.digest, offset=offset)
+            audit("snapshot.download", after_block=after.number)
             await response.prepare(request)
             async with aclosing(stream.chunks) as chunks:
                 async for chunk in chunks:
@@ -346,16 +340,14 @@ def _is_address(name: str) -> bool:
         return False
 
 
-def _parse_range(request: web.Request) -> tuple[int, str | None]:
-    """Return the offset and the snapshot digest of a resumed download, by default (0, None)."""
-    begin = request.headers.get("range", "bytes=0-")
-    digest = request.headers.get("if-match", "").strip('"') or None
-    number = begin.removeprefix("bytes=").removesuffix("-")
-    if not begin.startswith("bytes=") or not number.isdecimal() or len(number) > 18:
-        raise AdminError("invalid_request", "the Range header must have the form bytes=N-")
-    if int(number) and digest is None:
-        raise AdminError("invalid_request", "a Range header requires an If-Match header")
-    return int(number), digest
+def _parse_position(request: web.Request) -> Position:
+    """Return the block in the `after` query parameter, or the position before the first block."""
+    if "after" not in request.query:
+        return Position()
+    found = re.fullmatch(r"([0-9a-f]{32})\.([0-9]{1,18})\.([0-9]{1,18})", request.query["after"])
+    if found is None:
+        raise AdminError("invalid_request", "after must have the form TRANSFER.RESUMPTION.NUMBER")
+    return Position(bytes.fromhex(found[1]), int(found[2]), int(found[3]))
 
 
 def _parse_start_index(request: web.Request) -> int:
@@ -369,29 +361,22 @@ def _parse_start_index(request: web.Request) -> int:
 
 
 def _parse_fresh(request: web.Request) -> bool:
-    """Return the value of the `fresh` query parameter. Other parameters are rejected."""
+    """Return the value of the `fresh` query parameter. Unknown parameters are rejected."""
     value = request.query.get("fresh", "false")
-    if value not in {"true", "false"} or request.query.keys() - {"fresh"}:
+    if value not in {"true", "false"} or request.query.keys() - {"fresh", "after"}:
         raise AdminError(
-            "invalid_request", "the query string must be fresh=true, fresh=false or empty"
+            "invalid_request", "the only parameters are fresh=true, fresh=false and after=BLOCK"
         )
     return value == "true"
 
 
-def _snapshot_headers(stream: SnapshotStream, offset: int) -> dict[str, str]:
-    headers = {
+def _snapshot_headers(stream: SnapshotStream) -> dict[str, str]:
+    return {
         "content-type": "application/octet-stream",
-        "etag": f'"{stream.digest}"',
-        "accept-ranges": "bytes",
-        "x-fauna-snapshot-index": str(stream.index),
-        "x-fauna-snapshot-term": str(stream.term),
+        "x-fauna-snapshot-bytes": str(stream.size_bytes),
         "x-fauna-incarnation": str(stream.incarnation),
         "x-fauna-incarnation-salt": stream.incarnation_salt,
     }
-    if offset:
-        last = stream.size_bytes - 1
-        headers["content-range"] = f"bytes {offset}-{last}/{stream.size_bytes}"
-    return headers
 
 
 def _encode(body: Any) -> bytes:

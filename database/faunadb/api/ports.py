@@ -15,6 +15,7 @@ from typing import Literal, Protocol
 
 import msgspec
 
+from faunadb.disk.stream.blocks import Position
 from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
@@ -103,14 +104,11 @@ class Database(Protocol):
 
 
 class SnapshotStream(msgspec.Struct, frozen=True):
-    """A snapshot's data from some offset on. The caller must always call `close`."""
+    """The remaining blocks of a snapshot. The caller must always call `close`."""
 
-    digest: str  # hex SHA-256 of the manifest
-    term: int
-    index: int
     incarnation: int
     incarnation_salt: str  # 32 hex digits
-    size_bytes: int  # of the entire snapshot, regardless of the offset
+    size_bytes: int  # an estimate for the entire snapshot
     chunks: AsyncGenerator[bytes, None]
     close: Callable[[], None]
 
@@ -151,10 +149,10 @@ class Administration(Protocol):
         """Report on the compaction of the state file. With `start`, queue one first."""
         ...
 
-    async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        """Open the newest verified snapshot, or the one with `digest`, at byte `offset`.
+    async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
+        """Continue a snapshot after a block, or begin a new one if that is not possible.
 
-        With `fresh`, first take a snapshot that contains every write acknowledged before this call.
+        With `fresh`, the snapshot contains every write acknowledged before this call.
         """
         ...
 

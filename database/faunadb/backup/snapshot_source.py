@@ -1,38 +1,40 @@
 """Download of a fresh snapshot from a cluster member, for a backup.
 
 The client sends `GET /cluster` to all members concurrently, ranks them by role and applied index,
-and downloads `GET /snapshot?fresh=true` from the first that succeeds. The member takes the snapshot
-at a read point, so it contains every write that was acknowledged before the request. The download
-is not trusted until `create.py` has recomputed its state hash.
+and downloads `GET /snapshot?fresh=true` from the first that succeeds. The member first applies the
+log up to a read point, so the snapshot contains every write that was acknowledged before the
+request. The blocks are written to a new state and verified as on a member (`disk/stream/`).
 
-Note: an interrupted download resumes with `Range` and `If-Match`, but only for the same snapshot on
-the same member. Otherwise it starts again from the beginning.
+Note: an interrupted download resumes after its last block, but only on the same member. If the
+member no longer knows that block, it sends the first block of a new snapshot.
 """
 
 import asyncio
 import json
 from collections.abc import Iterable, Mapping
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Literal
 
 import aiohttp
 
 from faunadb.backup.progress import Progress
-from faunadb.disk.ports import DATA_NAME
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode
+from faunadb.disk.stream.receiver import Receiver
+from faunadb.errors import Corrupt, Malformed
 from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, split_name, with_port
 
 Prefer = Literal["follower", "leader", "any"]
 ADMIN_PORT = 8444
 SURVEY_TIMEOUT_S = 10.0
-IDLE_TIMEOUT_S = 60.0  # without data or, while the snapshot is taken, a status response
+IDLE_TIMEOUT_S = 60.0  # without data
 ATTEMPTS_MAX = 5  # consecutive attempts without progress, per member
-RESTARTS_MAX = 5  # restarts after the snapshot was replaced during the download
+RESTARTS_MAX = 5  # restarts after the member has given up the transfer
 RETRY_S = 1.0
-CHUNK_BYTES = 1024 * 1024
-_SNAPSHOT_GONE, _UNAVAILABLE = 412, 503
 
 
 class NoMemberAvailable(OSError):
@@ -57,7 +59,7 @@ class Candidate:
 
 @dataclass(frozen=True)
 class FetchedSnapshot:
-    """A snapshot that has been downloaded to `{folder}/data.mdb` but not verified."""
+    """A snapshot that has been downloaded to `{folder}/data.mdb`."""
 
     candidate: Candidate
     term: int
@@ -105,7 +107,8 @@ class MemberSnapshotSource:
     async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
         """Download a fresh snapshot into `folder`.
 
-        Raises `NoMemberAvailable`, `MemberRefused` or OSError.
+        Raises `NoMemberAvailable`, `MemberRefused` or OSError. Raises `Corrupt` if the member's
+        pairs do not match its state hash.
         """
         tls = RenewingContext(self.tls_dir)  # a download can outlast a rotation of the CA
         async with aclosing(AdminClient(tls.current, connect_timeout_s=SURVEY_TIMEOUT_S)) as client:
@@ -127,6 +130,8 @@ class MemberSnapshotSource:
                     return await download.run()
                 except NoMemberAvailable as error:
                     failures.append(f"{candidate.address}: {error}")
+                finally:
+                    download.close()
         raise NoMemberAvailable("; ".join(failures))
 
 
@@ -142,88 +147,52 @@ class _Download:
         idle_timeout_s: float,
     ) -> None:
         self._client, self._candidate, self._progress = client, candidate, progress
-        self._target, self._idle_timeout_s = folder / DATA_NAME, idle_timeout_s
-        self._etag, self._size, self._restarts = "", 0, 0
+        self._folder, self._idle_timeout_s = folder, idle_timeout_s
+        self._engine, self._receiver = self._create_state()
+        self._restarts = 0
 
     async def run(self) -> FetchedSnapshot:
-        """Download with retries. Raises `NoMemberAvailable` or `MemberRefused`."""
-        self._target.unlink(missing_ok=True)
+        """Download with retries. Raises `NoMemberAvailable`, `MemberRefused` or `Corrupt`."""
         attempts, reason = 0, ""
         while attempts < ATTEMPTS_MAX:
-            offset = self._downloaded_bytes()
+            before = self._receiver.received.position
             try:
-                if fetched := await self._attempt():
-                    return fetched
-            except (aiohttp.ClientError, TimeoutError, ConnectionError) as error:
+                return await self._attempt(before)
+            except (aiohttp.ClientError, TimeoutError, ConnectionError, Malformed) as error:
                 reason = f"{type(error).__name__}: {error}"
             except _RetryLater as later:
                 reason = str(later)
-            attempts = 0 if self._downloaded_bytes() > offset else attempts + 1
+            attempts = attempts + 1 if self._receiver.received.position == before else 0
             self._progress.stage(
                 "snapshot_retry", level="warning", error=reason, member=self._candidate.address
             )
             await asyncio.sleep(RETRY_S)
         raise NoMemberAvailable(reason)
 
-    async def _attempt(self) -> FetchedSnapshot | None:
-        """Request the remaining bytes. Return None if the download must restart from offset 0."""
-        offset = self._downloaded_bytes()
-        url = f"https://{self._candidate.address}/snapshot"
-        headers = {"range": f"bytes={offset}-", "if-match": self._etag} if offset else {}
-        parameters = {} if offset else {"fresh": "true"}
-        if not offset:
-            self._progress.stage("snapshot_request", member=self._candidate.address)
-        try:
-            async with (
-                asyncio.timeout(self._idle_timeout_s) as deadline,
-                asyncio.TaskGroup() as group,
-            ):
-                alive = group.create_task(self._wait_while_alive(deadline))
-                async with self._client.stream(url, params=parameters, headers=headers) as response:
-                    alive.cancel()
-                    return await self._receive(response, offset, deadline)
-        except ExceptionGroup as failed:  # the group contains exactly one exception
-            raise failed.exceptions[0] from None
+    def close(self) -> None:
+        self._engine.close()
 
-    async def _wait_while_alive(self, deadline: asyncio.Timeout) -> None:
-        """Extend the deadline while the member responds. A large snapshot can take an hour."""
-        while True:
-            await asyncio.sleep(self._idle_timeout_s / 6)
-            with suppress(aiohttp.ClientError, TimeoutError, OSError):
-                async with (
-                    asyncio.timeout(SURVEY_TIMEOUT_S),
-                    self._client.stream(f"https://{self._candidate.address}/cluster") as response,
-                ):
-                    await response.read()
-                self._extend_deadline(deadline)
-
-    def _extend_deadline(self, deadline: asyncio.Timeout) -> None:
-        if not deadline.expired():
-            deadline.reschedule(asyncio.get_running_loop().time() + self._idle_timeout_s)
-
-    async def _receive(
-        self, response: aiohttp.ClientResponse, offset: int, deadline: asyncio.Timeout
-    ) -> FetchedSnapshot | None:
-        if response.status == _SNAPSHOT_GONE:
-            self._restart()
-            return None
-        if response.status != (206 if offset else 200):
-            await _raise_for_error(response)
-        self._check_incarnation(response.headers)
-        size = offset + (response.content_length or 0)
-        if not offset:
-            self._etag, self._size = response.headers["etag"], size
-            self._progress.stage("download", size, member=self._candidate.address)
-        if (self._etag, self._size) != (response.headers["etag"], size):
-            self._restart()
-            return None
-        await self._write(response, offset, deadline)
-        return FetchedSnapshot(
-            self._candidate,
-            int(response.headers["x-fauna-snapshot-term"]),
-            int(response.headers["x-fauna-snapshot-index"]),
-            size,
+    async def _attempt(self, after: Position) -> FetchedSnapshot:
+        """Request the blocks after `after`, and write them until the snapshot is complete."""
+        address, parameters = self._candidate.address, {"fresh": "true"}
+        if after.number:
+            parameters["after"] = f"{after.transfer.hex()}.{after.resumption}.{after.number}"
+        else:
+            self._progress.stage("snapshot_request", member=address)
+        timeout = aiohttp.ClientTimeout(
+            sock_connect=SURVEY_TIMEOUT_S, sock_read=self._idle_timeout_s
         )
+        url = f"https://{address}/snapshot"
+        async with self._client.stream(url, params=parameters, timeout=timeout) as response:
+            if response.status != HTTPStatus.OK:
+                await _raise_for_error(response)
+            self._check_incarnation(response.headers)
+            while (record := self._receiver.record) is None:
+                block = await _read_block(response.content)
+                if not block.after.number:
+                    self._begin(int(response.headers["x-fauna-snapshot-bytes"]))
+                self._write(block)
+        return FetchedSnapshot(self._candidate, *record.applied, self._engine.data_bytes())
 
     def _check_incarnation(self, headers: Mapping[str, str]) -> None:
         """Raise `NoMemberAvailable` if the member's incarnation has changed since the survey.
@@ -238,27 +207,40 @@ class _Download:
                 f"{self._candidate.address} is in incarnation {reported[0]} now; retry the backup"
             )
 
-    async def _write(
-        self, response: aiohttp.ClientResponse, offset: int, deadline: asyncio.Timeout
-    ) -> None:
-        with self._target.open("ab") as file:
-            assert file.tell() == offset
-            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
-                self._extend_deadline(deadline)
-                file.write(chunk)
-                self._progress.advance(len(chunk))
+    def _begin(self, size_bytes: int) -> None:
+        """Prepare for the first block of a snapshot, and discard the blocks of an earlier one."""
+        if self._receiver.received.position.number:
+            self._restarts += 1
+            if self._restarts > RESTARTS_MAX:
+                raise NoMemberAvailable(f"the member gave up the transfer {self._restarts} times")
+            self._engine.close()
+            self._engine, self._receiver = self._create_state()
+        self._progress.stage("download", size_bytes, member=self._candidate.address)
 
-    def _restart(self) -> None:
-        """Discard the partial download after the member has replaced the snapshot."""
-        self._target.unlink()
-        self._restarts += 1
-        if self._restarts > RESTARTS_MAX:
-            raise NoMemberAvailable(
-                "the member's snapshots are replaced faster than they can be downloaded"
-            )
+    def _create_state(self) -> tuple[LmdbEngine, Receiver]:
+        for path in self._folder.iterdir():
+            path.unlink()
+        engine = LmdbEngine(self._folder.parent, self._folder.name)
+        return engine, Receiver(engine)
 
-    def _downloaded_bytes(self) -> int:
-        return self._target.stat().st_size if self._target.exists() else 0
+    def _write(self, block: Block) -> None:
+        try:
+            self._receiver.add(block)
+        except Corrupt as error:
+            raise Corrupt("state_hash", f"{self._candidate.address}: {error.detail}") from error
+        # The bandwidth limit leaves out the changes, or the writes could outrun the download.
+        self._progress.advance(sum(len(key) + len(value) for key, value in block.pairs))
+
+
+async def _read_block(body: aiohttp.StreamReader) -> Block:
+    """Read the next block. Raises `Malformed`, ConnectionError or an error of aiohttp."""
+    try:
+        (length,) = LENGTH.unpack(await body.readexactly(LENGTH.size))
+        if length > BLOCK_BYTES_MAX:
+            raise Malformed(f"a snapshot block of {length} bytes exceeds {BLOCK_BYTES_MAX}")
+        return decode(await body.readexactly(length), Block)
+    except asyncio.IncompleteReadError as error:
+        raise ConnectionError("the download ended before its last block") from error
 
 
 class _RetryLater(Exception):
@@ -271,6 +253,6 @@ async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
         code, message = str(error["code"]), str(error["message"])
     except (ValueError, KeyError, TypeError):
         code, message = str(response.status), "the response contains no error message"
-    if response.status == _UNAVAILABLE:
+    if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
         raise _RetryLater(message)
     raise MemberRefused(code, message)

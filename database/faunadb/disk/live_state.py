@@ -7,10 +7,18 @@ replaced during one.
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from typing import Protocol
 
 from faunadb.disk.ports import Engine
-from faunadb.disk.stream.sender import Sender
 from faunadb.store.keyspace.ports import Reader, Writer
+
+
+class Listener(Protocol):
+    """A copy in progress that needs the changes of a state. Implemented by `Sender`."""
+
+    def record(self, changes: Iterable[tuple[bytes, bytes | None]]) -> None: ...
+
+    def abort(self, reason: str) -> None: ...
 
 
 class LiveState:
@@ -22,7 +30,7 @@ class LiveState:
 
     def __init__(self, engine: Engine, number: int) -> None:
         self.engine, self.number = engine, number
-        self.senders: list[Sender] = []
+        self.senders: list[Listener] = []
         self.on_commit: Callable[[], None] = lambda: None
         self.is_writing = False
         self._written_offset = self._page_offset = 0
@@ -60,10 +68,10 @@ class LiveState:
         self._page_offset = self.page_bytes() - engine.page_bytes()
         self.engine, self.number = engine, number
 
-    def abort_senders(self) -> None:
-        """End all transfers, because the state changes without a commit."""
+    def abort_senders(self, reason: str) -> None:
+        """End all transfers, because the state is about to be replaced or closed."""
         for sender in self.senders:
-            sender.abort("the sender has installed a snapshot")
+            sender.abort(reason)
 
 
 class _RecordingWriter:

@@ -9,6 +9,8 @@ import msgspec
 
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
+from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.sender import StreamAborted
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.models import (
     AdminError,
@@ -88,43 +90,28 @@ class AdminService(MemberAdmin):
             error=compactor.error or None,
         )
 
-    async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        """Stream the newest snapshot, or the one with `digest`, from byte `offset`.
+    async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
+        """Stream the state from the block after `after`, or from the start. Raises `AdminError`.
 
-        `fresh` first takes a snapshot that includes every write committed before the call. Raises
-        `AdminError` if no matching snapshot is available.
+        `fresh` first waits until the state has every write that was committed before the call.
         """
+        self._require_recovered()
         running = self._context.running
-        if fresh and running is not None:
+        if running is None:
+            raise AdminError("waiting", "the data directory is empty; there is no snapshot")
+        if fresh:
             await self.catch_up()
-            if not await running.snapshots.take_now():
-                raise AdminError(
-                    "unavailable",
-                    "cannot take a snapshot: disk space is low or the write rate is too high; retry"
-                    " later",
-                )
-        retained = running.directory.snapshots.all() if running is not None else ()
-        if not retained:
-            raise AdminError("unavailable", "this member has no snapshot yet")
-        matching = [
-            candidate for candidate in retained if digest in {None, candidate.meta.digest.hex()}
-        ]
-        if not matching:
-            raise AdminError(
-                "snapshot_gone",
-                "the requested snapshot is no longer retained; restart the download",
-            )
-        snapshot = matching[-1]
-        source = self._context.open_snapshot(snapshot)
+        snapshots, identity = running.snapshots, running.directory.identity
+        try:
+            transfer = snapshots.policy.outgoing.open(after, is_for_peer=False)
+        except StreamAborted as error:
+            raise AdminError("unavailable", f"{error}; retry later") from error
         return SnapshotStream(
-            digest=source.digest.hex(),
-            term=snapshot.id.term,
-            index=snapshot.id.index,
-            incarnation=snapshot.manifest.incarnation,
-            incarnation_salt=snapshot.manifest.incarnation_salt.hex(),
-            size_bytes=source.data_bytes,
-            chunks=source.chunks(offset),
-            close=source.close,
+            incarnation=identity.incarnation,
+            incarnation_salt=identity.incarnation_salt.hex(),
+            size_bytes=snapshots.policy.compactor.packed_bytes(),
+            chunks=snapshots.block_reader.download(transfer),
+            close=transfer.close,
         )
 
     async def log(self, start: int) -> LogStream:

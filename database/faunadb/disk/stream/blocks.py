@@ -1,5 +1,6 @@
 """The blocks of a streamed snapshot, and their encoding."""
 
+import struct
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -8,6 +9,8 @@ from faunadb.errors import Malformed
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX
 
 FORMAT = 1
+LENGTH = struct.Struct(">I")  # precedes each block in a download
+BLOCK_BYTES_MAX = 32 * 1024 * 1024  # a block ends with the pair that reaches its limit
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 _Key = Annotated[bytes, msgspec.Meta(min_length=1, max_length=KEY_BYTES_MAX)]
 _Message = TypeVar("_Message")

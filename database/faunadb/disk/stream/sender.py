@@ -24,6 +24,9 @@ from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 
 KEY_OVERHEAD_BYTES = 100  # the memory of a recorded key, and the work for a pair of any size
+# While the changes alone fill a block, only some blocks have next pairs. Large or throttled pairs
+# could otherwise keep the changes from being sent.
+PAIRS_EVERY_BLOCKS = 4
 NEVER_INDEX = 2**63  # as `index_min`, it keeps a block from being the last
 
 _Sizes = dict[bytes, int]  # the `pair_bytes` of each key
@@ -127,7 +130,7 @@ class Sender:
     """
 
     def __init__(self, state: KeyValue, transfer: bytes, limits: SenderLimits) -> None:
-        self._state, self.transfer, self._limits = state, transfer, limits
+        self.state, self.transfer, self._limits = state, transfer, limits
         self._resumption = 0
         self._sent = deque([_Sent(Position(), b"", {})])  # from the last durable block on
         self._reading: BlockRead | None = None
@@ -201,14 +204,13 @@ class Sender:
         assert self._reading is None, "one block is read at a time"
         last, limits = self._sent[-1], self._limits
         position = Position(self.transfer, self._resumption, last.position.number + 1)
-        if position.number % 2 == 0 and self.backlog_bytes >= limits.block_bytes:
-            # Large pairs could otherwise fill every block, and leave no space for the changes.
+        if position.number % PAIRS_EVERY_BLOCKS and self.backlog_bytes >= limits.block_bytes:
             limits = msgspec.structs.replace(limits, pairs_bytes=0)
         taken = dict(islice(self._changed.items(), 1 + limits.block_bytes // KEY_OVERHEAD_BYTES))
         for key in taken:
             self.backlog_bytes -= self._changed.pop(key)
         self._reading = BlockRead(
-            self._state.read(),
+            self.state.read(),
             position,
             limits,
             after=last.position,

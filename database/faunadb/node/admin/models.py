@@ -321,7 +321,6 @@ AdminErrorCode = Literal[
     "change_refused",
     "already_initialized",
     "voters_missing",
-    "snapshot_gone",
     "log_gone",
     "waiting",
     "unavailable",

@@ -93,8 +93,9 @@ NO_SPACE_LEFT = (
     "Expand the members' volumes."
 )
 RECLAIMING = (
-    "The write was not applied, because the leader was still getting disk space back when its "
-    "deadline came. Retry later. If this is frequent, expand the members' volumes."
+    "The write was not applied, because the leader was still getting disk space back or sending a "
+    "snapshot when its deadline came. Retry later. If this is frequent, expand the members' "
+    "volumes."
 )
 THROTTLED = (
     "The write was rejected because a member's disk is nearly full, and each write keeps its "

@@ -47,6 +47,7 @@ class Compactor:
         self.completed = 0
         self.error = ""  # why the last compaction failed
         self._built: BuiltState | None = None
+        self._sender: Sender | None = None
         self._overhead_bytes = 0  # by how much the last compaction exceeded its estimate
 
     @property
@@ -54,6 +55,11 @@ class Compactor:
         if self.is_running:
             return "running"
         return "queued" if self.is_requested else "idle"
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether writes must wait so that the running compaction can end."""
+        return self._sender is not None and self._sender.is_behind
 
     def request(self) -> None:
         """Queue a compaction. One that is already running satisfies the request."""
@@ -82,7 +88,7 @@ class Compactor:
         self.is_running, self.error = True, ""
         yield partial(self._attempt, self._create)
         if (built := self._built) is not None:
-            sender = Sender(directory.state, b"compaction", self._limits)
+            sender = self._sender = Sender(directory.state, b"compaction", self._limits)
             directory.state.senders.append(sender)
             try:
                 is_complete = yield from self._fill(sender, built, is_cancelled)
@@ -90,7 +96,7 @@ class Compactor:
                 is_complete = False
                 self.fail(f"the compaction was aborted: {error}")
             directory.state.senders.remove(sender)
-            self._built = None
+            self._built = self._sender = None
             if is_complete:
                 directory.swap_state(built)
                 file_bytes = built.engine.usage().file_bytes

@@ -5,10 +5,13 @@ steps (copying, hashing, verifying) on one dedicated thread, so they never overl
 the event loop. Snapshots are sent to one member at a time.
 
 Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
-The member has already closed its read views, and every other reader runs on the snapshot thread.
+The member has already closed its read views, and every other reader runs on the snapshot thread
+or in the `BlockReader`.
 """
 
 import asyncio
+import os
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -22,6 +25,7 @@ from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
+from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
 from faunadb.server.storage.scrubber import Scrubber, VerifyHash
 from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
@@ -60,13 +64,20 @@ class SnapshotManager:
     ) -> None:
         log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
         self.policy = SnapshotPolicy(
-            directory, files, log, memory_bytes=log_memory_bytes, log_bytes_min=log_bytes_min
+            directory,
+            files,
+            log,
+            now_s=time.monotonic,
+            random_bytes=os.urandom,
+            memory_bytes=log_memory_bytes,
+            log_bytes_min=log_bytes_min,
         )
         self.on_installed: Callable[[], None] = lambda: None  # called after each swap
         self._directory = directory
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
+        self.block_reader = BlockReader(on_fatal)
         self.scrubber = Scrubber(lambda: directory.engine, verify_hash)
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
@@ -158,6 +169,8 @@ class SnapshotManager:
                     group.create_task(self._report_fatal_errors(work))
         finally:
             self._directory.snapshots.stop()
+            self._directory.state.abort_senders("the sender is shutting down")
+            self.block_reader.close()
             self._executor.shutdown(wait=True)
 
     async def _take_loop(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -218,6 +231,7 @@ class SnapshotManager:
         is_durable = asyncio.Event()
         self._act(partial(self._directory.checkpoints.request, is_durable.set))
         await is_durable.wait()
+        await self.block_reader.finish_reads()
         await loop.run_in_executor(self._executor, self.policy.remove_old)
 
     async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:

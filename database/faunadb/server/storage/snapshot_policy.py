@@ -28,6 +28,7 @@ from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
+from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
@@ -86,6 +87,8 @@ class SnapshotPolicy:
         files: Files,
         log: Log,
         *,
+        now_s: Callable[[], float],
+        random_bytes: Callable[[int], bytes],
         entries_kept: int = LOG_ENTRIES_KEPT,
         memory_bytes: int = LOG_MEMORY_BYTES,
         log_bytes_min: int | None = None,
@@ -105,6 +108,7 @@ class SnapshotPolicy:
         self._is_dropping = False
         self._has_old_state = False  # a replaced state has not been deleted yet
         self.compactor = Compactor(directory, sender_limits)
+        self.outgoing = OutgoingTransfers(directory.state, sender_limits, now_s, random_bytes)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
         entries, applied = directory.recovered.entries, directory.recovered.state_applied
@@ -149,6 +153,7 @@ class SnapshotPolicy:
         )
         self._wanted_bytes = self._directory.snapshots.refused_bytes = 0
         self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
+        self.outgoing.expire()
         self._compact_log(applied, admission)
         compactor = self.compactor
         if compactor.is_requested and not (admission.compaction_fits or admission.space.is_busy):
@@ -166,18 +171,26 @@ class SnapshotPolicy:
         return admission is None or (admission.deletes if only_deletes else admission.available > 0)
 
     def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
-        """Decide about writes since the last tick. After `WAIT`, the next tick makes room."""
+        """Decide about writes since the last tick. After `WAIT`, the next tick makes room.
+
+        Writes also wait while they outrun a transfer or a compaction, so that it can end.
+        """
         if self.admission is None:
             return SpaceVerdict.FITS
         verdict = self.admission.check(cost, only_deletes=only_deletes)
         if verdict is SpaceVerdict.WAIT:
             self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
-        return verdict
+        return SpaceVerdict.WAIT if verdict is SpaceVerdict.FITS and self._is_outrun() else verdict
 
     def has_room(self, cost: WriteCost) -> bool:
         """Return whether `check` would accept any writes of this cost."""
         admission = self.admission
-        return admission is None or admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
+        fits = admission is None or admission.check(cost, only_deletes=False) is SpaceVerdict.FITS
+        return fits and not self._is_outrun()
+
+    def _is_outrun(self) -> bool:
+        has_senders = bool(self._directory.state.senders)
+        return has_senders and (self.outgoing.are_behind or self.compactor.is_behind)
 
     def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
         snapshots = self._directory.snapshots
@@ -419,7 +432,7 @@ class SnapshotPolicy:
     ) -> None:
         """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
         _, done = self._installs[token.sequence]
-        self._directory.state.abort_senders()
+        self._directory.state.abort_senders("the sender has installed a snapshot")
         on_swapped(self._directory.swap_state(built))
         self._snapshot_written_bytes = self._directory.state.written_bytes()
         self._has_old_state = True

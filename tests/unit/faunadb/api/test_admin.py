@@ -17,6 +17,7 @@ import pytest
 from faunadb.api.admin import TEXT_CHARACTERS_MAX, AdminServer
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.dev_ca import write_dev_ca
+from faunadb.disk.stream.blocks import Position
 from faunadb.net.tls import client_context, server_context
 from faunadb.node.admin.models import (
     AdminError,
@@ -104,17 +105,14 @@ class FakeAdministration:
         self._record(start)
         return msgspec.convert(EXAMPLES["answer compaction"], CompactionReport)
 
-    async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        self._record((offset, digest, fresh))
-        data = bytes(range(200))
+    async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
+        self._record((after, fresh))
 
         async def chunks() -> AsyncGenerator[bytes, None]:
-            for at in range(offset, len(data), 50):
-                yield data[at : at + 50]
+            yield b"two "
+            yield b"blocks"
 
-        return SnapshotStream(
-            "ab" * 32, 3, 7, 2, "cd" * 16, len(data), chunks(), lambda: self.closed.append(offset)
-        )
+        return SnapshotStream(2, "cd" * 16, 200, chunks(), lambda: self.closed.append(after.number))
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
         self._record((incarnation_salt, index))
@@ -325,19 +323,14 @@ async def test_metrics_are_returned_unchanged(admin: AdminFixture) -> None:
 
 
 async def test_snapshot_download_can_be_resumed(admin: AdminFixture) -> None:
-    """A range request must name the snapshot's digest in If-Match."""
     status, body, headers = await admin.call("GET", "/snapshot")
-    assert (200, bytes(range(200))) == (status, body)
-    assert [0] == admin.administration.closed
-    assert f'"{"ab" * 32}"' == headers["etag"]
-    assert ("7", "3") == (headers["x-fauna-snapshot-index"], headers["x-fauna-snapshot-term"])
-    resume_headers = {"range": "bytes=150-", "if-match": headers["etag"]}
-    status, body, headers = await admin.call("GET", "/snapshot", headers=resume_headers)
-    assert (206, bytes(range(150, 200))) == (status, body)
-    assert "bytes 150-199/200" == headers["content-range"]
-    assert [(0, None, False), (150, "ab" * 32, False)] == admin.administration.requests
-    status, _, _ = await admin.call("GET", "/snapshot", headers={"range": "bytes=5-"})
-    assert 400 == status
+    assert (200, b"two blocks", "200") == (status, body, headers["x-fauna-snapshot-bytes"])
+    assert 200 == (await admin.call("GET", f"/snapshot?after={'ab' * 16}.1.150"))[0]
+    resumed = Position(b"\xab" * 16, 1, 150)
+    assert [(Position(), False), (resumed, False)] == admin.administration.requests
+    assert [0, 150] == admin.administration.closed
+    for after in ("", "5", "ab.1.1", f"{'ab' * 16}.1.{'9' * 19}"):
+        assert 400 == (await admin.call("GET", f"/snapshot?after={after}"))[0]
 
 
 async def test_aborted_download_logs_no_error(
@@ -351,7 +344,7 @@ async def test_aborted_download_logs_no_error(
             await asyncio.sleep(0)
 
     async def snapshot(*_: object, **__: object) -> SnapshotStream:
-        return SnapshotStream("ab" * 32, 3, 7, 2, "cd" * 16, 2**40, endless(), ended.set)
+        return SnapshotStream(2, "cd" * 16, 2**40, endless(), ended.set)
 
     monkeypatch.setattr(admin.administration, "snapshot", snapshot)
     tls = client_context(admin._folder / "ours/operator")
@@ -367,11 +360,8 @@ async def test_aborted_download_logs_no_error(
 
 
 async def test_fresh_snapshot_parameter_is_validated(admin: AdminFixture) -> None:
-    """Only `fresh=true` is accepted, and it cannot be combined with a digest."""
     assert 200 == (await admin.call("GET", "/snapshot?fresh=true"))[0]
-    assert [(0, None, True)] == admin.administration.requests
-    tag = {"if-match": "ab" * 32}
-    assert 400 == (await admin.call("GET", "/snapshot?fresh=true", headers=tag))[0]
+    assert [(Position(), True)] == admin.administration.requests
     assert 400 == (await admin.call("GET", "/snapshot?fresh=yes"))[0]
     assert 400 == (await admin.call("GET", "/snapshot?stale=true"))[0]
 

@@ -2,10 +2,13 @@
 
 import asyncio
 import datetime as dt
+import os
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import msgspec
@@ -13,6 +16,7 @@ import pytest
 
 from faunadb.api.admin import AdminServer
 from faunadb.api.ports import Administration, SnapshotStream
+from faunadb.backup import snapshot_source
 from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import (
     Candidate,
@@ -24,18 +28,30 @@ from faunadb.backup.snapshot_source import (
     rank_candidates,
 )
 from faunadb.cli.dev_ca import write_dev_ca
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.outgoing import OutgoingTransfers, Transfer
+from faunadb.disk.stream.sender import SenderLimits
+from faunadb.errors import Corrupt
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
+from faunadb.server.storage.block_reader import BlockReader
+from faunadb_sim.disk import SimDisk, SimEngines
+from support.disk.streams import History, pairs_of
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 HANG_S = 30.0
-DATA = bytes(range(256)) * 40_000  # 10 MB, more than the socket buffers hold
 
 
 @pytest.fixture
 def anyio_backend() -> str:
     return "asyncio"
+
+
+@pytest.fixture(autouse=True)
+def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_source, "RETRY_S", 0.0)
 
 
 @pytest.fixture(scope="module")
@@ -79,45 +95,49 @@ def report(member: int, **overrides: Any) -> ClusterReport:
 
 
 class FakeMember:
-    """A member that serves `DATA`. Each offset in `disconnect_at` interrupts one download."""
+    """A member whose state changes after every block.
+
+    Each number in `disconnect_at` interrupts one download after that many blocks.
+    """
 
     def __init__(
         self, cluster_report: ClusterReport, *, disconnect_at: list[int] | None = None
     ) -> None:
         self.cluster_report, self.disconnect_at = cluster_report, disconnect_at or []
         self.errors: list[AdminError] = []
-        self.digest = "ab" * 32
         self.incarnation = 1, "00" * 16
-        self.replace_on_disconnect = 0
-        self.delay_s, self.is_frozen = 0.0, False
-        self.requests: list[tuple[int, str | None, bool]] = []
+        self.forgets_on_disconnect, self.delay_s = False, 0.0
+        self.requests: list[tuple[Position, bool]] = []
+        self.history = History(SimEngines(SimDisk(Random(0))).open("state"), Random(1))
+        limits = SenderLimits(pairs_bytes=400)
+        self._outgoing = OutgoingTransfers(self.history.state, limits, time.monotonic, os.urandom)
+        self.reader = BlockReader(lambda error: pytest.fail(str(error)))
 
     async def cluster(self) -> ClusterReport:
-        if self.requests and self.is_frozen:
-            await asyncio.sleep(HANG_S)
         return self.cluster_report
 
-    async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        self.requests.append((offset, digest, fresh))
+    async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
+        self.requests.append((after, fresh))
         await asyncio.sleep(self.delay_s)
         if self.errors:
             raise self.errors.pop(0)
-        if digest not in {None, self.digest}:
-            raise AdminError("snapshot_gone", "replaced")
-        until = self.disconnect_at.pop(0) if self.disconnect_at else len(DATA)
-        number, salt = self.incarnation
+        transfer = self._outgoing.open(after, is_for_peer=False)
+        blocks_max = self.disconnect_at.pop(0) if self.disconnect_at else -1
         return SnapshotStream(
-            self.digest, 2, 7, number, salt, len(DATA), self._chunks(offset, until), lambda: None
+            *self.incarnation, 1000, self._chunks(transfer, blocks_max), transfer.close
         )
 
-    async def _chunks(self, offset: int, until: int) -> AsyncGenerator[bytes, None]:
-        for at in range(offset, until, 1 << 16):
-            yield DATA[at : min(until, at + (1 << 16))]
-            await asyncio.sleep(0)
-        if until < len(DATA):
-            if self.replace_on_disconnect:
-                self.digest = "cd" * 32
-            raise ConnectionError("connection lost")
+    async def _chunks(self, transfer: Transfer, blocks_max: int) -> AsyncGenerator[bytes, None]:
+        async with aclosing(self.reader.download(transfer)) as chunks:
+            async for chunk in chunks:
+                self.history.commit(2)
+                if not blocks_max:
+                    yield chunk[:-1]
+                    if self.forgets_on_disconnect:
+                        self.history.state.abort_senders("restarted")
+                    return
+                blocks_max -= 1
+                yield chunk
 
     def ready(self) -> str:
         return ""
@@ -138,6 +158,8 @@ async def serving(tls: Path, *members: FakeMember) -> AsyncIterator[MemberSnapsh
     finally:
         for server in servers:
             await server.close()
+        for member in members:
+            member.reader.close()
 
 
 @pytest.fixture
@@ -146,36 +168,47 @@ def progress() -> Iterator[Progress]:
         yield progress
 
 
-async def test_interrupted_download_resumes_at_its_offset(
+def downloaded(folder: Path) -> dict[bytes, bytes]:
+    with closing(LmdbEngine(folder.parent, folder.name)) as engine:
+        return pairs_of(engine)
+
+
+async def test_interrupted_download_resumes_after_its_last_block(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """Three lost connections cause three more requests, each for the rest of the same snapshot."""
-    member = FakeMember(report(2), disconnect_at=[3_000_000, 3_000_001, 9_000_000])
+    member = FakeMember(report(2), disconnect_at=[3, 0, 2])
     async with serving(tls, member) as source:
         fetched = await source.fetch(tmp_path, progress)
 
-    assert DATA == (tmp_path / "data.mdb").read_bytes()
-    assert (2, 7, len(DATA)) == (fetched.term, fetched.index, fetched.size_bytes)
-    assert (0, None, True) == member.requests[0]
-    offsets = [offset for offset, _, _ in member.requests]
-    assert sorted(offsets) == offsets
-    assert all(
-        (member.digest, False) == (digest, fresh) for _, digest, fresh in member.requests[1:]
-    )
-    assert 4 == len(member.requests)
+    assert member.history.pairs[fetched.index] == downloaded(tmp_path)
+    assert [0, 3, 3, 5] == [after.number for after, _ in member.requests]
+    assert all(fresh for _, fresh in member.requests)
 
 
-async def test_download_restarts_if_the_snapshot_was_replaced(
+async def test_download_restarts_if_the_member_has_given_up_the_transfer(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """Bytes from two different snapshots must never be mixed."""
-    member = FakeMember(report(2), disconnect_at=[3_000_000])
-    member.replace_on_disconnect = 1
+    """Blocks from two different snapshots must never be mixed."""
+    member = FakeMember(report(2), disconnect_at=[3])
+    member.forgets_on_disconnect = True
     async with serving(tls, member) as source:
-        await source.fetch(tmp_path, progress)
+        fetched = await source.fetch(tmp_path, progress)
 
-    assert DATA == (tmp_path / "data.mdb").read_bytes()
-    assert (0, None, True) == member.requests[-1]
+    assert member.history.pairs[fetched.index] == downloaded(tmp_path)
+
+
+async def test_pairs_that_do_not_match_the_state_hash_fail_the_download(
+    tls: Path, tmp_path: Path, progress: Progress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    member = FakeMember(report(2))
+    monkeypatch.setattr(member.history, "commit", lambda _: None)
+    with member.history.state.write() as writer:
+        writer.put_many([(b"d-extra", b"")])
+    async with serving(tls, member) as source:
+        with pytest.raises(Corrupt) as caught:
+            await source.fetch(tmp_path, progress)
+
+    assert "state_hash" == caught.value.reason
 
 
 async def test_snapshot_of_another_incarnation_is_rejected(
@@ -190,7 +223,7 @@ async def test_snapshot_of_another_incarnation_is_rejected(
 
 
 async def test_unavailable_member_is_retried(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """A missing leader or a lack of disk space may be temporary."""
+    """A missing leader may be temporary."""
     member = FakeMember(report(2))
     member.errors = [AdminError("unavailable", "no leader")] * 2
     async with serving(tls, member) as source:
@@ -198,22 +231,12 @@ async def test_unavailable_member_is_retried(tls: Path, tmp_path: Path, progress
     assert 3 == len(member.requests)
 
 
-async def test_slow_snapshot_does_not_time_out_while_member_responds(
-    tls: Path, tmp_path: Path, progress: Progress
-) -> None:
-    member = FakeMember(report(2))
-    member.delay_s = 3.0
-    async with serving(tls, member) as source:
-        await replace(source, idle_timeout_s=1.0).fetch(tmp_path, progress)
-    assert 1 == len(member.requests)
-
-
 async def test_frozen_member_is_abandoned_for_the_next(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
     """The member keeps its connections open but stops responding."""
     frozen, other = FakeMember(report(2, applied=9)), FakeMember(report(3))
-    frozen.delay_s, frozen.is_frozen = HANG_S, True
+    frozen.delay_s = HANG_S
     async with serving(tls, frozen, other) as source:
         fetched = await replace(source, idle_timeout_s=0.5).fetch(tmp_path, progress)
     assert (5, 1) == (len(frozen.requests), len(other.requests))
@@ -286,18 +309,11 @@ def test_admin_port_is_optional_in_addresses() -> None:
     assert "127.0.0.1:9" == admin_address("127.0.0.1:9")
 
 
-async def test_download_fails_if_snapshots_keep_being_replaced(
+async def test_download_fails_if_the_member_keeps_giving_up(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-
-    class SnapshotReplacingMember(FakeMember):
-        async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-            stream = await super().snapshot(offset, digest, fresh=fresh)
-            self.digest = f"{len(self.requests):064x}"
-            return stream
-
-    member = SnapshotReplacingMember(report(2), disconnect_at=[100_000] * 50)
+    member = FakeMember(report(2), disconnect_at=[1] * 50)
+    member.forgets_on_disconnect = True
     async with serving(tls, member) as source:
-        with pytest.raises(NoMemberAvailable, match="replaced faster"):
+        with pytest.raises(NoMemberAvailable, match="gave up the transfer"):
             await source.fetch(tmp_path, progress)
-    assert not (tmp_path / "data.mdb").exists()

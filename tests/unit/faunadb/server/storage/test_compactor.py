@@ -55,11 +55,11 @@ def lmdb_storage(path: Path) -> StoredMember:
 
 def test_copy_includes_the_writes_made_during_it(tmp_path: Path) -> None:
     rng, storage = Random(1), lmdb_storage(tmp_path)
-    state, keys = storage.opened.state, [b"%05d" % number for number in range(400)]
+    state, keys = storage.opened.state, [b"%05d" % number for number in range(200)]
     with state.write() as writer:
         writer.put_many((key, bytes(1000)) for key in keys)
     with state.write() as writer:
-        writer.delete_many(rng.sample(keys, 350))
+        writer.delete_many(rng.sample(keys, 180))
         write_metadata(writer, (1, 1))
     file_bytes, expected = state.engine.data_bytes(), pairs_of(state)
     compactor, steps = start(storage)

@@ -1,0 +1,74 @@
+"""The thread that reads the blocks of outgoing snapshots, and their throttle.
+
+The thread keeps disk reads off the event loop, but it shares the GIL with the loop. After each
+block, a transfer therefore pauses for as long as the thread computed. Only the next pairs count for
+that, because delaying the changes would make the transfer longer without making it cheaper.
+"""
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
+
+from faunadb.disk.stream.blocks import LENGTH, Position, encode
+from faunadb.disk.stream.outgoing import Transfer
+from faunadb.disk.stream.sender import BlockRead, StreamAborted
+from faunadb.errors import Corrupt
+
+EMPTY_BLOCK_PAUSE_S = 0.02  # while the state has not reached the index that the receiver needs
+# A download can resume after this many of its latest blocks. The socket buffers hold fewer.
+DOWNLOAD_BLOCKS_KEPT = 256
+
+
+class BlockReader:
+    """Reads blocks. `on_fatal` is called if the state is damaged, and must end the process."""
+
+    def __init__(self, on_fatal: Callable[[BaseException], None]) -> None:
+        self._on_fatal = on_fatal
+        self._executor = ThreadPoolExecutor(1, "blocks")
+
+    async def blocks(self, transfer: Transfer) -> AsyncGenerator[tuple[Position, bytes], None]:
+        """Yield the remaining blocks, encoded. Raises ConnectionError if the transfer fails."""
+        loop = asyncio.get_running_loop()
+        try:
+            while transfer.end_index is None:
+                read = transfer.begin_block()
+                # A cancelled read must still run, because that ends its transaction.
+                data, cpu_s = await asyncio.shield(loop.run_in_executor(self._executor, _run, read))
+                transfer.end_block(read)
+                yield read.position, data
+                if read.size_bytes:
+                    await asyncio.sleep(cpu_s * read.pairs_bytes / read.size_bytes)
+                elif transfer.end_index is None:
+                    await asyncio.sleep(EMPTY_BLOCK_PAUSE_S)
+        except StreamAborted as error:
+            raise ConnectionError(str(error)) from error
+        except (Corrupt, OSError) as error:
+            self._on_fatal(error)
+            raise
+
+    async def download(self, transfer: Transfer) -> AsyncGenerator[bytes, None]:
+        """Yield each block after its length, for a receiver that acknowledges nothing."""
+        recent = deque[Position](maxlen=DOWNLOAD_BLOCKS_KEPT)
+        async with aclosing(self.blocks(transfer)) as blocks:
+            async for position, data in blocks:
+                yield LENGTH.pack(len(data)) + data
+                recent.append(position)
+                if len(recent) == recent.maxlen:
+                    transfer.sender.acknowledge(recent[0])
+
+    async def finish_reads(self) -> None:
+        """Wait for the reads that have begun, so that a replaced state can be closed."""
+        await asyncio.get_running_loop().run_in_executor(self._executor, lambda: None)
+
+    def close(self) -> None:
+        """Stop the thread after the reads that have begun. No further block may begin."""
+        self._executor.shutdown()
+
+
+def _run(read: BlockRead) -> tuple[bytes, float]:
+    """Return the encoded block and the CPU time that it took."""
+    started_s = time.thread_time()
+    return encode(read.run()), time.thread_time() - started_s
