@@ -12,8 +12,7 @@ A three-member cluster is filled with 1 KiB documents. The benchmark measures:
 
 The join is timed from the request that adds the member to each of these stages:
 
-    received    the leader's snapshot is on its disk, verified and synced
-    installed   it runs on the state of that snapshot (MB/s refers to the snapshot size)
+    installed   it runs on the leader's snapshot (MB/s refers to the snapshot size)
     joined      it has applied the commit index at the time it was added (MB/s: leader's state)
     caught up   it has applied the commit index of the previous poll
 
@@ -183,17 +182,14 @@ class JoinMeasurement:
     def _watch(self) -> dict[str, Any]:
         before, size = self._times[:], state_bytes(self._leader)
         commit = self._add()
-        received_s = self._until(lambda status: status["snapshot"] or status["applied"])
-        assert self._status["snapshot"], "the data was too small to need a snapshot; increase --mib"
-        index = self._status["snapshot"]["index"]
-        (data,) = self._new_member.data_dir.glob(f"snap-{index}-*/data.mdb")
-        snapshot_mb = data.stat().st_size / MB
-        installed_s, installing = self._until_applied(index), self._times[:]
+        installed_s, installing = self._until(lambda status: status["applied"]), self._times[:]
+        index, snapshot_mb = self._status["applied"], state_bytes(self._new_member) / MB
+        has_snapshot = (self._new_member.data_dir / "state-2").exists()
+        assert has_snapshot, "the data was too small to need a snapshot; increase --mib"
         joined_s, joining = self._until_applied(commit), self._times[:]
         caught_up_s = self._until_caught_up()
         return {
             "snapshot_mb": round(snapshot_mb),
-            "received_s": received_s,
             "installed_s": installed_s,
             "installed_mb_per_s": round(snapshot_mb / installed_s, 1),
             "entries_after_snapshot": max(0, commit - index),

@@ -211,6 +211,8 @@ class SimDisk:
         assert new not in self._directories, "a directory never replaces another"
         self._directories -= {old}
         self._directories |= {new}
+        if old in self.states:
+            self.states[new] = self.states.pop(old)
         known: list[tuple[str, _Inode | None]] = [(old, None), (new, _DIRECTORY)]
         pending: list[tuple[str, _Inode | None]] = []
         for path in self._below(old):

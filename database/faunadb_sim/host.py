@@ -24,7 +24,6 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.identity import create_identity, read_identity
-from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
@@ -134,6 +133,7 @@ class Process:
         self.knows_time = host.saved_time() is not None
         process = scheduler.rng.randbytes(16)
         self.state = self._open_state(process)
+        directory.incoming.supported_level = self.state.supported_feature_level
         self.log = SimLog(
             scheduler,
             directory.wal,
@@ -154,9 +154,6 @@ class Process:
             later=host.later,
             act=host.act,
             swapped=self._swapped,
-        )
-        self.receiver = Receiver(
-            host.disk, SimEngines(host.disk), directory.identity, directory.snapshots, describe
         )
         recovered = directory.recovered
         restored = restore(
@@ -274,12 +271,9 @@ class Process:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
-                self._restart_recorded(token)
+                self._host.act(self.snapshots.end_install)
         if written:
             self._host.act(lambda: self.member.persisted(written[-1]))
-
-    def _restart_recorded(self, token: Token) -> None:
-        self._host.act(lambda: self.snapshots.restart_recorded(token))
 
 
 class Host:
@@ -368,9 +362,9 @@ class Host:
         return self.process.member
 
     @property
-    def receiver(self) -> Receiver:
+    def snapshots(self) -> SimSnapshots:
         assert self.process is not None
-        return self.process.receiver
+        return self.process.snapshots
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably write the cluster's first configuration entry to the empty log."""

@@ -2,7 +2,7 @@
 
 The policy makes every decision. This module plays the part of the server's `SnapshotManager` in
 virtual time: it queues the blocking steps on a simulated snapshot thread, where they run one at a
-time, and it carries transfers over the simulated network with the product's own reader and
+time, and it carries transfers over the simulated network with the product's own sender and
 receiver. A partition or a crash of either process ends a transfer.
 
 Note: however a transfer ends, the `done` callback of its request is called exactly once, unless the
@@ -15,16 +15,17 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.stream.sender import SenderLimits
+from faunadb.disk.directory import DataDirectory
+from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
+from faunadb.disk.stream.outgoing import Transfer
+from faunadb.disk.stream.sender import BlockRead, SenderLimits, StreamAborted
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.member import Member
 from faunadb.ports import Files, SpaceVerdict, WriteCost
 from faunadb.raft.core import StorageView
-from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
-from faunadb.raft.events import SendSnapshot, Token
+from faunadb.raft.entries import Index, MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.storage.compactor import Pause, Step
 from faunadb.server.storage.log_retention import LogRetention
@@ -33,10 +34,12 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom, Violation
 
 DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
 NEVER_DUE_BYTES = 2**60
+INCOMING_CHECKPOINT_BYTES = 20_000
+WINDOW_BLOCKS = 4
 # Small blocks, so that many writes arrive during a transfer.
 SENDER_LIMITS = SenderLimits(pairs_bytes=3_000, block_bytes=9_000, backlog_bytes=20_000)
 
@@ -51,7 +54,10 @@ class Target(Protocol):
     def generation(self) -> int: ...
 
     @property
-    def receiver(self) -> Receiver: ...
+    def snapshots(self) -> "SimSnapshots": ...
+
+    @property
+    def member(self) -> Member: ...
 
     def receive(self, nonce: bytes, message: Message) -> None: ...
 
@@ -77,7 +83,7 @@ class SimSnapshots:
         swapped: Callable[[KeyValue], None],
     ) -> None:
         self._scheduler, self._network = scheduler, network
-        self._directory, self._files = directory, files
+        self.directory = directory
         self._own, self._target, self._later = own, target, later
         self._act, self._swapped = act, swapped
         self._policy = SnapshotPolicy(
@@ -95,12 +101,12 @@ class SimSnapshots:
         self._has_planned_work = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
-        self._is_take_wanted = False  # a send is waiting for a compaction to give way
+        directory.incoming.checkpoint_bytes = INCOMING_CHECKPOINT_BYTES
 
     def retain_log(self, raft: StorageView, now_s: Callable[[], float]) -> None:
         """Keep log for other members, but so little that some still need a snapshot."""
         self._policy.retention = LogRetention(
-            self._directory, raft, now_s, bytes_max=self._retention_bytes
+            self.directory, raft, now_s, bytes_max=self._retention_bytes
         )
 
     # ------------------------------------------------------------ SnapshotService
@@ -114,8 +120,14 @@ class SimSnapshots:
             self._is_sending = True
             self._later(US_PER_MS, "snapshot send", self._send_next)
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        self._policy.begin_install(meta, done)
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
+        self._policy.begin_install(meta, done, keeps_log=keeps_log)
+
+        def adopt() -> None:
+            built = self.directory.adopt_incoming()
+            self._act(partial(self._policy.commit_install, built, self.end_install))
+
+        self._thread.submit("snapshot adopt", self._scheduler.uniform_us(0, 50 * US_PER_MS), adopt)
 
     @property
     def stage(self) -> SnapshotStage:
@@ -131,7 +143,7 @@ class SimSnapshots:
             if plan.take:
                 self._submit_take()
             if plan.compact:
-                steps = self._policy.compact(lambda: self._is_take_wanted)
+                steps = self._policy.compact(lambda: False)
                 self._thread.submit("compaction", 0, partial(self._compact, steps))
             else:
                 self._thread.submit("snapshot work done", 0, self._end_planned_work)
@@ -172,7 +184,7 @@ class SimSnapshots:
 
     def _remove_old_state(self) -> None:
         remove = partial(self._thread.submit, "old state", US_PER_MS, self._policy.remove_old)
-        self._directory.checkpoints.request(remove)
+        self.directory.checkpoints.request(remove)
 
     # ------------------------------------------------------------ taking
 
@@ -197,60 +209,61 @@ class SimSnapshots:
 
     # ------------------------------------------------------------ installing
 
-    def restart_recorded(self, token: Token) -> None:
-        """Continue an install after the WAL has persisted its restart record."""
-
-        def build() -> None:
-            built = self._policy.build_state(token)
-            self._later(
-                self._scheduler.uniform_us(0, 20 * US_PER_MS), "snapshot swap", partial(swap, built)
-            )
-
-        def swap(built: BuiltState) -> None:
-            self._scheduler.record(f"m{self._own} installs a snapshot")
-            self._act(partial(self._policy.swap_state, token, built, self._swapped))
-            self._policy.end_install(token)
-            self._remove_old_state()
-
-        self._thread.submit("snapshot build", self._scheduler.uniform_us(0, 100 * US_PER_MS), build)
+    def end_install(self) -> None:
+        """End an install once the log continues the new state."""
+        self._scheduler.record(f"m{self._own} installs a snapshot")
+        self._policy.end_install(self._swapped)
+        self._remove_old_state()
 
     # ------------------------------------------------------------ sending
 
     def _send_next(self) -> None:
-        is_compacting = self._policy.compactor.is_running
-        self._is_take_wanted = is_compacting and self._policy.find(self._sends[0][0]) is None
-        if self._is_take_wanted:
-            self._later(5 * US_PER_MS, "snapshot send", self._send_next)
-            return
         request, done = self._sends.popleft()
-        if self._policy.find(request) is None:
-            self._submit_take()
-            self._thread.submit("snapshot find", 0, partial(self._begin_transfer, request, done))
-        else:
-            self._begin_transfer(request, done)
-
-    def _begin_transfer(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
-        snapshot, target = self._policy.find(request), self._target(request.to)
-        if snapshot is None or target is None or not self._connected(request.to):
+        target = self._target(request.to)
+        if target is None:
             self._finished(done, ok=False)
             return
-        self._policy.begin_send(request.to, snapshot)
-        source = ChunkReader(self._files, snapshot)
-        transfer = _Transfer(self._own, self._directory.identity.nonce, snapshot, source, target)
-        self._advance_transfer(transfer, done)
+        offer = self.directory.offer(self._policy.compactor.packed_bytes())
+        link = _Link(self._own, self.directory.identity.nonce, offer, target)
+        self._advance(link, request, done)
 
-    def _advance_transfer(self, transfer: "_Transfer", done: Callable[[bool], None]) -> None:
-        """Schedule the next step of a transfer, or end it if it is finished or interrupted."""
-        target = transfer.target
-        if transfer.succeeded is not None or not self._connected(target.id) or transfer.is_stale:
-            transfer.source.close()
-            self._policy.end_send()
-            if transfer.is_source_corrupt:
-                self._directory.snapshots.discard(transfer.snapshot)
-            self._finished(done, ok=transfer.succeeded is True)
+    def _advance(self, link: "_Link", request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        """Schedule the next step of both sides, or end a finished or interrupted transfer."""
+        if link.succeeded is None and (link.is_stale or not self._connected(request.to)):
+            link.succeeded = False
+        try:
+            self._send_block(link, request)
+        except StreamAborted:
+            link.succeeded = False
+        if link.succeeded is not None:
+            if link.transfer is not None:
+                link.transfer.close()
+            self._finished(done, ok=link.succeeded)
             return
-        target.later(self._scheduler.uniform_us(200, 3_000), "snapshot step", transfer.step)
-        self._later(5 * US_PER_MS, "snapshot next", lambda: self._advance_transfer(transfer, done))
+        link.target.later(self._scheduler.uniform_us(200, 3_000), "snapshot step", link.step)
+        delay_us = self._scheduler.uniform_us(US_PER_MS, 20 * US_PER_MS)
+        self._later(delay_us, "snapshot next", partial(self._advance, link, request, done))
+
+    def _send_block(self, link: "_Link", request: SendSnapshot) -> None:
+        """Send the block that was read in the previous step, and read the next one."""
+        if link.acceptance is None or link.succeeded is not None:
+            return
+        if link.transfer is None:
+            after, index_min = link.acceptance.after, link.acceptance.index_min
+            index_min = max(index_min, request.index_min)
+            link.transfer = self._policy.outgoing.open(after, index_min, is_for_peer=True)
+        transfer, coverage = link.transfer, self._scheduler.coverage
+        transfer.sender.acknowledge(link.durable)
+        if link.reading is not None:
+            (read, block), link.reading = link.reading, None
+            transfer.end_block(read)
+            link.in_flight.append(encode(block))
+            coverage["snapshot block with changes"] += bool(block.changes)
+            is_resumed = block.after.resumption not in {0, block.position.resumption}
+            coverage["snapshot transfer resumed"] += is_resumed
+        if transfer.end_index is None and len(link.in_flight) < WINDOW_BLOCKS:
+            read = transfer.begin_block()
+            link.reading = read, read.run()
 
     def _connected(self, to: MemberId) -> bool:
         return self._network.reaches(self._own, to) and self._network.reaches(to, self._own)
@@ -306,21 +319,20 @@ class _SnapshotThread:
         self._start_next()
 
 
-class _Transfer:
-    """A snapshot transfer in progress. `succeeded` is None until the receiver has decided."""
+class _Link:
+    """The connection of a transfer. `succeeded` is None until either side has ended it."""
 
-    def __init__(
-        self,
-        sender: MemberId,
-        nonce: bytes,
-        snapshot: Snapshot,
-        source: ChunkReader,
-        target: Target,
-    ) -> None:
-        self.snapshot, self.source, self.target = snapshot, source, target
-        self.is_source_corrupt = False
-        self._sender, self._nonce, self._generation = sender, nonce, target.generation
-        self._offset: int | None = None
+    def __init__(self, sender: MemberId, nonce: bytes, offer: Offer, target: Target) -> None:
+        self._sender, self._nonce, self._offer = sender, nonce, offer
+        self.target, self._generation = target, target.generation
+        self.acceptance: Acceptance | None = None
+        self.transfer: Transfer | None = None
+        self.reading: tuple[BlockRead, Block] | None = None
+        self.in_flight = deque[bytes]()
+        self.durable = Position()
+        self._session = 0
+        self._meta: SnapshotMeta | None = None
+        self._is_delivered = False
         self.succeeded: bool | None = None
 
     @property
@@ -329,33 +341,38 @@ class _Transfer:
         return self.target.generation != self._generation
 
     def step(self) -> None:
-        """Deliver the next message. It fails if another sender has taken over the receiver."""
+        """Run the receiver's next step. Pairs that do not match their hash end the simulation."""
         if self.succeeded is not None or self.is_stale:
             return
         try:
-            self._deliver_next()
-        except (Malformed, Corrupt):
+            self._receive(self.target.snapshots.directory)
+        except Malformed:  # another sender has taken over the receiver
             self.succeeded = False
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
             self.succeeded = False
+        except Corrupt as error:
+            raise Violation(f"member {self._sender} sent a wrong snapshot: {error}") from error
 
-    def _deliver_next(self) -> None:
-        receiver, source = self.target.receiver, self.source
-        if self._offset is None:
-            self._offset = receiver.begin(source.manifest_block, source.digest)
-        elif self._offset < source.data_bytes:
-            self._offset = receiver.add(self._offset, self._chunk(self._offset))
-        else:
-            meta = receiver.finish().meta
-            self.succeeded = True
-            message = InstallSnapshot(self._sender, Term(meta.id.term), meta)
-            self.target.receive(self._nonce, message)
+    def _receive(self, directory: DataDirectory) -> None:
+        if self.acceptance is None:
+            index_min = directory.snapshot_index_min
+            self._session, after = directory.incoming.begin(self._offer, index_min)
+            self.acceptance = Acceptance(after, index_min)
+        elif self.in_flight:
+            block = decode(self.in_flight.popleft(), Block)
+            self.durable = directory.incoming.add(self._session, block)
+        elif self._meta is not None:
+            if self._is_delivered and self.target.member.core.installing is not self._meta:
+                self.succeeded = True
+        elif self.transfer is not None and self.transfer.end_index is not None:
+            self._meta = directory.incoming.finish(self._session)
+            self.target.later(0, "snapshot received", partial(self._deliver, self._meta))
 
-    def _chunk(self, offset: int) -> bytes:
-        try:
-            return self.source.chunk(offset)
-        except Corrupt:
-            self.is_source_corrupt = True
-            raise
+    def _deliver(self, meta: SnapshotMeta) -> None:
+        """Offer the snapshot to Raft, even if the connection has ended."""
+        self.target.receive(self._nonce, InstallSnapshot(self._sender, meta.id.term, meta))
+        self._is_delivered = True
+        if not self.is_stale and self.target.member.core.installing is not meta:
+            self.target.snapshots.directory.incoming.discard()

@@ -191,7 +191,7 @@ MUTATIONS = (
     Mutation(
         name="replaced state is deleted before its successor has a checkpoint",
         file="disk/directory.py",
-        old="current = self.checkpoints.durable.state",
+        old="current = min(self.checkpoints.durable.state, self.state.number)",
         new="current = self.state.number",
         test=f"{TESTS}/test_recovery.py::test_replaced_state_is_kept_until_the_new_one_has_a_checkpoint",
     ),
@@ -226,30 +226,6 @@ MUTATIONS = (
         new="        file.pwrite(block, 0)",
         test=f"{FAIL_EVERY_OPERATION}[power-power]",
         fails_with="Corrupt",
-    ),
-    Mutation(
-        name="resumed transfer trusts data that was never synced",
-        file="disk/snapshot_transfer.py",
-        old="            self._write(self._file, data)",
-        new="            self._hasher.update(data); self._offset += len(data)",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_data_is_rewritten_after_failed_sync",
-        fails_with="Corrupt",
-    ),
-    Mutation(
-        name="received snapshot is not synced",
-        file="disk/snapshot_transfer.py",
-        old="            file.fdatasync()  #",
-        new="            pass  #",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_recovery_completes_interrupted_installation[True]",
-        fails_with="Corrupt",
-    ),
-    Mutation(
-        name="SHA-256 of a received snapshot is not verified",
-        file="disk/snapshot_transfer.py",
-        old="if sha256 != manifest.data_sha256:",
-        new="if False:",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_wrong_sha256_is_rejected_despite_valid_chunks",
-        fails_with="Failed",
     ),
     Mutation(
         name="partly installed snapshot is accepted as the state",
@@ -371,6 +347,39 @@ MUTATIONS = (
         "::test_altered_block_never_yields_another_state",
     ),
     Mutation(
+        name="partial state is not synced before its checkpoint",
+        file="disk/stream/incoming.py",
+        old="        engine.force_sync()\n",
+        new="",
+        test="tests/unit/faunadb/disk/stream/test_incoming.py"
+        "::test_transfer_resumes_after_a_failure_at_any_operation[power]",
+    ),
+    Mutation(
+        name="checkpoint of a partial state is not pinned",
+        file="disk/stream/incoming.py",
+        old="while len(self._pins) > 1:",
+        new="while self._pins:",
+        test="tests/unit/faunadb/disk/stream/test_incoming.py"
+        "::test_transfer_resumes_after_a_failure_at_any_operation[crash]",
+    ),
+    Mutation(
+        name="checkpoint of a received state is not marked",
+        file="disk/checkpoint.py",
+        old="= received, not keeps_log",
+        new="= received, False",
+        test="tests/unit/faunadb/disk/stream/test_incoming.py"
+        "::test_recovery_completes_interrupted_installation[False]",
+        fails_with="Corrupt",
+    ),
+    Mutation(
+        name="log is compacted beyond a snapshot that is being installed",
+        file="server/storage/snapshot_policy.py",
+        old="through = min(through, Index(sent))",
+        new="pass",
+        test="tests/unit/faunadb/server/storage/test_snapshot_manager.py"
+        "::test_log_is_not_compacted_beyond_a_snapshot_being_sent",
+    ),
+    Mutation(
         name="writes during a compaction miss the copy",
         file="disk/live_state.py",
         old="            sender.record(recorder.changes)",
@@ -423,14 +432,6 @@ MUTATIONS = (
         new="except LookupError:",
         test=f"{FORMATS}::test_member_refuses_a_file_in_another_format[state-later]",
         fails_with="Failed",
-    ),
-    Mutation(
-        name="corrupt snapshot is offered again",
-        file="server/storage/snapshot_transport.py",
-        old="            self._snapshots.discard(self._snapshot)\n",
-        new="",
-        test="tests/unit/faunadb/server/storage/test_snapshot_transport.py::"
-        "test_snapshot_found_corrupt_while_sending_is_discarded[flipped bit]",
     ),
     Mutation(
         name="search for valid frames after damage stops at the read-ahead limit",

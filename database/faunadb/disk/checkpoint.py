@@ -97,6 +97,7 @@ class Checkpointer:
         self.run: Runner = _run_now
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
         self.archived = archived  # likewise
+        self._received: LiveState | None = None  # it is about to replace `state`
         self.durable = Checkpoint()
         self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
         self._pins: list[Pin] = []  # of the durable checkpoint and the running one
@@ -119,14 +120,32 @@ class Checkpointer:
         if self._unsynced_bytes() and not self._is_running:
             self._begin()
 
+    def begin_install(self, received: LiveState, done: Callback, *, keeps_log: bool) -> None:
+        """Take the checkpoints of a received state from now on, marked unless it `keeps_log`.
+
+        The first one commits the installation, and then `done` is called. Until `end_install`,
+        neither state may be written.
+        """
+        self._received, self.is_received = received, not keeps_log
+        self.request(done)
+
+    def end_install(self) -> None:
+        """Record that the log continues the received state, which has replaced the old one."""
+        self._received, self.is_received = None, False
+        self.request()  # the mark would hide a later loss of the log
+
     def take_last(self, log_end: WalPosition) -> None:
         """Take the checkpoint of a clean shutdown. The checkpoint thread must have stopped."""
-        self._store(self._state.engine, self._pin(log_end))
+        self._store(self._subject.engine, self._pin(log_end))
 
     def close(self) -> None:
         """Release the pins. The state must not be written afterwards."""
         while self._pins:
             self._pins.pop().release()
+
+    @property
+    def _subject(self) -> LiveState:
+        return self._received or self._state
 
     def _unsynced_bytes(self) -> int:
         return self._state.page_bytes() - self._durable_page_bytes
@@ -139,12 +158,12 @@ class Checkpointer:
         self._is_running = True
         checkpoint, requests, self._requests = self._pin(None), self._requests, []
         self.run(
-            partial(self._store, self._state.engine, checkpoint),
+            partial(self._store, self._subject.engine, checkpoint),
             partial(self._finish, checkpoint, self._state.page_bytes(), requests),
         )
 
     def _pin(self, log_end: WalPosition | None) -> Checkpoint:
-        state = self._state
+        state = self._subject
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())

@@ -7,6 +7,7 @@
     CLOCK                 cluster time during this boot             server/time_keeper.py
     wal/                  write-ahead log                           wal/
     state-{n}/            LMDB state                                state_dirs.py
+    incoming/             a state that is being received            stream/incoming.py
     snap-{index}-{term}/  snapshots                                 snapshots.py
 
 "Safety rule" refers to docs/internals/safety.md.
@@ -26,14 +27,16 @@ from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.live_state import LiveState
-from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
+from faunadb.disk.ports import Describe, Engine, Engines
 from faunadb.disk.recovery import RecoveryResult, recover
 from faunadb.disk.snapshots import Snapshots
-from faunadb.disk.state_dirs import StateDirs
+from faunadb.disk.state_dirs import StateDirs, state_path
+from faunadb.disk.stream.blocks import Offer
+from faunadb.disk.stream.incoming import IncomingState
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
-from faunadb.raft.entries import EntryId, MemberId
+from faunadb.raft.entries import Index, MemberId
 
 
 class BuiltState(NamedTuple):
@@ -57,8 +60,10 @@ class DataDirectory:
     Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
     """
 
-    def __init__(self, files: Files, identity: Identity, result: RecoveryResult) -> None:
-        self._files, self.identity = files, identity
+    def __init__(
+        self, files: Files, identity: Identity, result: RecoveryResult, incoming: IncomingState
+    ) -> None:
+        self._files, self.identity, self.incoming = files, identity, incoming
         self.recovered: Recovered = result.recovered
         self.wal: Wal = result.wal
         self.state: LiveState = result.state
@@ -72,6 +77,16 @@ class DataDirectory:
     def engine(self) -> Engine:
         """The current engine of `state`."""
         return self.state.engine
+
+    @property
+    def snapshot_index_min(self) -> Index:
+        """The lowest index at which a received snapshot may end. The log continues from there."""
+        return self.checkpoints.durable.description.applied.index
+
+    def offer(self, size_bytes: int) -> Offer:
+        """Return the offer of a snapshot of this directory's state."""
+        own = self.identity
+        return Offer((own.cluster_id, own.incarnation, own.incarnation_salt), size_bytes)
 
     def create_state(self) -> BuiltState:
         """Create an empty state. A restart deletes it unless it has a checkpoint."""
@@ -87,18 +102,33 @@ class DataDirectory:
         built.engine.close()
         self._states.remove(lambda other: other == built.number)
 
-    def build_state(self, id_: EntryId) -> BuiltState:
-        """Build a new state by copying the snapshot at `id_`.
+    def adopt_incoming(self) -> BuiltState:
+        """Turn the finished state of `incoming` into the next state. Raises OSError.
 
-        The WAL must already record the snapshot's installation. This may run on any thread.
-        Raises `Corrupt` or OSError.
+        A restart deletes it until `begin_install` has committed it.
         """
-        snapshot = next((retained for retained in self.snapshots.all() if retained.id == id_), None)
-        if snapshot is None:
-            raise Corrupt("snapshot", f"the snapshot at {id_.index} no longer exists")
-        number, path = self._states.prepare()
-        self.snapshots.copy(snapshot, f"{path}/{DATA_NAME}")
+        number = self._states.newest() + 1
+        self.incoming.move_to(state_path(number))
         return BuiltState(number, self._states.open(number))
+
+    def begin_install(
+        self, built: BuiltState, done: Callable[[], None], *, keeps_log: bool
+    ) -> None:
+        """Make a restart use the received state `built`, and then call `done`.
+
+        With `keeps_log`, the durable log must contain the state's entry. Otherwise the caller must
+        restart the log after that entry once `done` is called. The last step is `end_install`.
+        """
+        self.checkpoints.begin_install(
+            LiveState(built.engine, built.number), done, keeps_log=keeps_log
+        )
+
+    def end_install(self, built: BuiltState) -> LiveState:
+        """Switch `state` to `built` and return it, once the log continues that state."""
+        self.state.abort_senders("the sender has installed a snapshot")
+        self.swap_state(built)
+        self.checkpoints.end_install()
+        return self.state
 
     def swap_state(self, built: BuiltState) -> LiveState:
         """Switch `state` to `built` and return it. Open readers continue on the old engine.
@@ -114,7 +144,7 @@ class DataDirectory:
 
         They must have no readers left. This may run on any thread.
         """
-        current = self.checkpoints.durable.state
+        current = min(self.checkpoints.durable.state, self.state.number)
         while self._replaced and self._replaced[0].number < current:
             self._replaced.pop(0).engine.close()
         self._states.remove(lambda other: other < current)
@@ -126,6 +156,7 @@ class DataDirectory:
 
     def close(self) -> None:
         """Close without a checkpoint, which leaves the directory as a crash would."""
+        self.incoming.close()
         self.checkpoints.close()
         self.engine.close()
         self.wal.close()
@@ -177,7 +208,7 @@ def open_data_directory(
         begin=begin,
         verify=verify,
     )
-    return DataDirectory(files, identity, result)
+    return DataDirectory(files, identity, result, IncomingState(files, engines, identity, describe))
 
 
 def recover_single(

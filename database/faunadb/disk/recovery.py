@@ -28,7 +28,6 @@ from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import DATA_NAME, Describe, Description, Engines
-from faunadb.disk.snapshot_transfer import RECEIVING
 from faunadb.disk.snapshots import (
     TAKING,
     Snapshot,
@@ -39,6 +38,7 @@ from faunadb.disk.snapshots import (
 )
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
+from faunadb.disk.stream.incoming import remove_incoming
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
@@ -142,10 +142,10 @@ def _remove_temporary_files(files: Files) -> None:
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
-    is_space_low = files.free_bytes() < last_reserve_bytes(files.total_bytes())
-    for path in (TAKING, RECEIVING) if is_space_low else (TAKING,):
-        if path in files.list(""):
-            files.remove(path)
+    if TAKING in files.list(""):
+        files.remove(TAKING)
+    if files.free_bytes() < last_reserve_bytes(files.total_bytes()):
+        remove_incoming(files)
 
 
 def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:

@@ -246,9 +246,6 @@ class Snapshots:
         self._removing_bytes = 0  # size of discarded snapshots that are still being deleted
         self._lock = threading.Lock()
         self.is_stopping = False
-        self.is_receiving = False  # a partly received snapshot takes up space
-        self.refused_bytes = 0  # the size of an incoming snapshot that did not fit
-        self.readers = 0  # open transfers, which keep the space of a deleted snapshot in use
 
     def stop(self) -> None:
         """Make a running copy or verification raise `CopyAborted` soon. Safe on any thread.
@@ -282,17 +279,6 @@ class Snapshots:
                 return file.size()
         except OSError:
             return 0  # no copy is in progress, or `take` will report the error
-
-    def find(self, index_min: Index) -> Snapshot | None:
-        """Return the newest snapshot if it includes `index_min` and may be sent to a peer.
-
-        A snapshot from an earlier incarnation is never sent. It is valid only for this member,
-        whose log continues from it.
-        """
-        newest = self.newest()
-        if newest is None or newest.id.index < index_min:
-            return None
-        return newest if matches_incarnation(newest.manifest, self._identity) else None
 
     def compaction_index(self, *, keep_fallback: bool = True) -> Index:
         """Return the index up to which the log may be compacted.
@@ -328,11 +314,6 @@ class Snapshots:
                 self._check_cancelled()
                 self._pause()
             self._verified.add(snapshot.path)
-
-    def copy(self, snapshot: Snapshot, target: str) -> None:
-        """Like `copy_verified`, but skip the SHA-256 if this process has already checked it."""
-        read = checked_chunks if snapshot.path in self._verified else verified_chunks
-        _copy(self._files, read(self._files, snapshot), target)
 
     def take(self, engine: Engine) -> Snapshot | None:
         """Take, verify and retain a snapshot. Return None if nothing new has been applied.

@@ -22,7 +22,7 @@ from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import MESSAGE_BYTES_MAX
 
-WIRE_VERSION = 2
+WIRE_VERSION = 3
 _HEADER = struct.Struct("<IIB")
 HELLO_BYTES_MAX = 4096  # the frame size limit until the handshake completes
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # also large enough for a forwarded query
@@ -38,11 +38,11 @@ class FrameType(IntEnum):
     PONG = 5  # the body of the PING
     MESSAGE = 6  # a Raft message (`raft.messages`)
     NODE = 7  # a one-byte message kind, then a non-Raft message
-    SNAPSHOT_BEGIN = 8  # msgpack of (digest, manifest)
-    SNAPSHOT_CHUNK = 9  # u64 offset, then data
+    SNAPSHOT_BEGIN = 8  # `snapshot_transfer.py` describes this frame and the next four
+    SNAPSHOT_BLOCK = 9
     SNAPSHOT_END = 10
-    SNAPSHOT_ACK = 11  # u64 offset of the next chunk; in reply to BEGIN, also a u8 window
-    SNAPSHOT_DONE = 12  # one byte: 1 if the snapshot is complete and durable
+    SNAPSHOT_ACK = 11
+    SNAPSHOT_DONE = 12
     FRAGMENT = 13  # the next bytes of a second stream of frames (`channel.py`)
     ACK = 14  # u64 number of bytes received on this connection
 
@@ -252,14 +252,11 @@ def _validate_nonce(hello: Hello, configuration: Configuration | None) -> Reject
 _encoder = msgspec.msgpack.Encoder()
 _hello_decoder: msgspec.msgpack.Decoder[Hello] = msgspec.msgpack.Decoder(Hello)
 _rejection_decoder: msgspec.msgpack.Decoder[Rejection] = msgspec.msgpack.Decoder(Rejection)
-_begin_decoder: msgspec.msgpack.Decoder[tuple[bytes, bytes]] = msgspec.msgpack.Decoder(
-    tuple[bytes, bytes]
-)
-_OFFSET = struct.Struct("<Q")
+_COUNT = struct.Struct("<Q")
 
 
-def encode_body(body: Hello | Rejection | tuple[bytes, bytes]) -> bytes:
-    """Encode the body of a HELLO, WELCOME, REJECTION or SNAPSHOT_BEGIN frame."""
+def encode_body(body: Hello | Rejection) -> bytes:
+    """Encode the body of a HELLO, WELCOME or REJECTION frame."""
     return _encoder.encode(body)
 
 
@@ -283,33 +280,13 @@ def decode_rejection(body: bytes) -> Rejection:
         raise Malformed(f"invalid rejection: {error}") from error
 
 
-def decode_begin(body: bytes) -> tuple[bytes, bytes]:
-    """Decode the body of a SNAPSHOT_BEGIN frame as (digest, manifest). Raises `Malformed`."""
-    try:
-        return _begin_decoder.decode(body)
-    except (msgspec.MsgspecError, RecursionError) as error:
-        raise Malformed(f"invalid SNAPSHOT_BEGIN frame: {error}") from error
-
-
 def encode_count(count: int) -> bytes:
     """Encode the body of a PING or ACK frame."""
-    return _OFFSET.pack(count)
+    return _COUNT.pack(count)
 
 
 def decode_count(body: bytes) -> int:
     """Decode the result of `encode_count`. Raises `Malformed`."""
-    if len(body) != _OFFSET.size:
-        raise Malformed(f"expected a number of {_OFFSET.size} bytes, got {len(body)} bytes")
+    if len(body) != _COUNT.size:
+        raise Malformed(f"expected a number of {_COUNT.size} bytes, got {len(body)} bytes")
     return int.from_bytes(body, "little")
-
-
-def encode_chunk(offset: int, data: bytes = b"") -> bytes:
-    """Encode the body of a SNAPSHOT_CHUNK or SNAPSHOT_ACK frame."""
-    return _OFFSET.pack(offset) + data
-
-
-def decode_chunk(body: bytes) -> tuple[int, memoryview]:
-    """Decode the result of `encode_chunk` as (offset, data). Raises `Malformed`."""
-    if len(body) < _OFFSET.size:
-        raise Malformed("snapshot frame is too short to contain an offset")
-    return _OFFSET.unpack_from(body)[0], memoryview(body)[_OFFSET.size :]

@@ -4,7 +4,7 @@ Each pair of members has two connections. A member sends messages on its outboun
 them on its inbound link, so simultaneous dials need no tie-break. Each snapshot transfer uses a
 connection of its own (`snapshot_transfer.py`).
 
-Appends, forwarded queries, their responses and snapshot chunks are bulk frames. All other messages
+Appends, forwarded queries, their responses and snapshot blocks are bulk frames. All other messages
 overtake them (`channel.py`). An empty append is a bulk frame too, because a follower would reject
 it if it arrived before the entries that it follows.
 
@@ -26,7 +26,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from faunadb.errors import Corrupt, Malformed
+from faunadb.errors import Malformed
 from faunadb.net import snapshot_transfer
 from faunadb.net.channel import Channel
 from faunadb.net.frames import (
@@ -75,7 +75,6 @@ class PeerSettings:
     keepalive_s: float = 1.0
     idle_timeout_s: float = 3.0  # close a connection after receiving nothing for this long
     inbound_max: int = INTERNAL_CONNECTIONS_MAX  # includes handshakes in progress
-    snapshot_bytes_per_s: float = 512 * 1024 * 1024
 
 
 class PeerHandler(Protocol):
@@ -121,7 +120,7 @@ class PeerNetwork:
         version: str,
         credentials: Credentials,
         handler: PeerHandler,
-        sink: snapshot_transfer.ChunkSink | None = None,
+        sink: snapshot_transfer.BlockSink | None = None,
         settings: PeerSettings | None = None,
     ) -> None:
         self.identity, self.name, self.version = identity, name, version
@@ -187,10 +186,10 @@ class PeerNetwork:
     async def send_snapshot(
         self,
         to: MemberId,
-        source: snapshot_transfer.ChunkSource,
+        source: snapshot_transfer.BlockSource,
         on_failed: Callable[[str], None] = lambda _: None,
-    ) -> bool:
-        """Send a snapshot on a dedicated connection and return whether the peer stored it.
+    ) -> snapshot_transfer.Outcome | None:
+        """Send a snapshot on a dedicated connection. Return None if the transfer did not end.
 
         The transfer is aborted if the peer leaves the configuration or stops responding, because
         other transfers are queued behind it. `on_failed` receives the reason for a failure.
@@ -198,23 +197,20 @@ class PeerNetwork:
         peer = self.configuration.peer(to) if self.configuration is not None else None
         if peer is None:
             on_failed("the peer is not in the configuration")
-            return False
+            return None
         link = _OutboundLink(self, peer, ConnectionPurpose.SNAPSHOT)
         self._transfers.add(link)
         try:
             if not await link.dial():
                 raise ConnectionError("the handshake was rejected")
             assert link.channel is not None
-            bytes_per_s = self.settings.snapshot_bytes_per_s
-            if await snapshot_transfer.send(link.channel, link.frames, source, bytes_per_s):
-                return True
-            on_failed("the peer did not store the snapshot")
-        except (OSError, TimeoutError, Malformed, Corrupt) as error:
+            return await snapshot_transfer.send(link.channel, link.frames, source)
+        except (OSError, TimeoutError, Malformed) as error:
             on_failed(snapshot_transfer.describe_error(error))
         finally:
             self._transfers.discard(link)
             link.drop()
-        return False
+        return None
 
     # ------------------------------------------------------------ ports.Peers
 

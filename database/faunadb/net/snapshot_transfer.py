@@ -1,64 +1,73 @@
 """The protocol that transfers a snapshot between members over a dedicated connection.
 
-    sender    BEGIN(digest, manifest)        CHUNK(offset, data) ...      END
-    receiver          ACK(offset, window)    ACK(next offset)             DONE(1 | 0)
+    sender    BEGIN(offer)              BLOCK ...                  END
+    receiver           ACK(acceptance)        ACK(durable block)        DONE(outcome)
 
-Every chunk is acknowledged, and at most `window` chunks are unacknowledged. Reading, sending
-and writing therefore overlap, and the rate is bounded by the receiver's disk and the sender's
-bandwidth limit. Each chunk is protected by the frame's CRC32C, and the sink verifies it against the
-manifest.
+Every block is acknowledged once it is written, and only a window of blocks is unacknowledged.
+Reading, sending and writing therefore overlap. The bodies are opaque here, and
+`disk/stream/blocks.py` defines them.
 
-Note: the receiver chooses the starting offset, which lets an interrupted transfer resume.
+Note: the acceptance names the receiver's last block, which lets an interrupted transfer resume.
 """
 
 import asyncio
 from collections import deque
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from enum import Enum
 from typing import Protocol
 
-from faunadb.errors import Malformed
+from faunadb.errors import Corrupt, Malformed
 from faunadb.net.channel import Channel
-from faunadb.net.frames import (
-    Frame,
-    FrameType,
-    decode_begin,
-    decode_chunk,
-    encode_body,
-    encode_chunk,
-)
+from faunadb.net.frames import Frame, FrameType
 from faunadb.raft.entries import MemberId
 
-STEP_TIMEOUT_S = 60.0  # DONE may take ten times as long, because the receiver verifies first
-# The window that a receiver announces, in chunks. It covers a pause of either event loop or disk.
-WINDOW_CHUNKS = 8
-FRAMES_QUEUED_MAX = WINDOW_CHUNKS + 1  # one slot is reserved for end of stream
+STEP_TIMEOUT_S = 60.0  # DONE may take twice as long, because the receiver installs first
+# The window covers a pause of either event loop or disk. One block may exceed its bytes.
+WINDOW_BLOCKS = 8
+WINDOW_BYTES = 8 * 1024 * 1024
+FRAMES_QUEUED_MAX = WINDOW_BLOCKS + 2  # the further slots are for DONE and the end of stream
 
 
-class ChunkSource(Protocol):
-    """A snapshot to send. `chunk` must do its blocking reads off the event loop."""
+class Outcome(Enum):
+    """The receiver's verdict on a complete snapshot."""
 
-    digest: bytes
-    manifest_block: bytes
-    data_bytes: int
-
-    async def chunk(self, offset: int) -> bytes: ...
+    STORED = b"\x01"  # it is installed, or the receiver no longer needs it
+    MISMATCH = b"\x02"  # its pairs do not match its metadata record
 
 
-class ChunkSink(Protocol):
-    """Stores received snapshots. Its methods raise only `Malformed` for invalid input."""
+class BlockSource(Protocol):
+    """A snapshot to send. Its methods raise only `Malformed` or OSError."""
 
-    async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
-        """Start or resume a transfer, and return the offset of the first chunk needed."""
+    offer: bytes
+
+    def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+        """Yield the blocks that the receiver needs. Blocking reads must run off the event loop."""
         ...
 
-    async def add(self, offset: int, data: memoryview) -> int:
-        """Store a chunk and return the offset of the next one.
+    def acknowledge(self, body: bytes) -> None: ...
 
-        Up to `WINDOW_CHUNKS` calls overlap. They must take effect and return in call order.
+
+class BlockWriter(Protocol):
+    """The receiving end of one connection. It raises only `Malformed`, `Corrupt` or OSError."""
+
+    acceptance: bytes
+
+    async def add(self, block: bytes) -> bytes:
+        """Store a block and return its acknowledgement.
+
+        Up to `WINDOW_BLOCKS` calls overlap. They must take effect and return in call order.
         """
         ...
 
-    async def finish(self) -> bool:
-        """Verify the snapshot and make it durable. Return False if it must be sent again."""
+    async def finish(self) -> Outcome: ...
+
+
+class BlockSink(Protocol):
+    """Stores received snapshots."""
+
+    async def begin(self, sender: MemberId, offer: bytes) -> BlockWriter:
+        """Start or resume a transfer. Raises `Malformed` or OSError to refuse it."""
         ...
 
     def interrupted(self, sender: MemberId, error: str) -> None:
@@ -89,43 +98,37 @@ class FrameQueue:
         return frame
 
 
-async def send(
-    channel: Channel, frames: FrameQueue, source: ChunkSource, bytes_per_s: float
-) -> bool:
-    """Send `source` and return whether the receiver stored it. Raises OSError or TimeoutError."""
-    loop = asyncio.get_running_loop()
-    channel.send(FrameType.SNAPSHOT_BEGIN, encode_body((source.digest, source.manifest_block)))
-    offset, announced = await _next_ack(frames)
-    window = max(1, min(int.from_bytes(announced, "little"), WINDOW_CHUNKS))
-    in_flight = deque[int]()
-    next_send_s = loop.time()
-    while offset < source.data_bytes or in_flight:
-        if offset < source.data_bytes and len(in_flight) < window:
-            await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # also yields between chunks
-            data = await source.chunk(offset)
-            channel.send_bulk(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset), data)
-            in_flight.append(offset)
-            offset += len(data)
-            next_send_s = max(next_send_s + len(data) / bytes_per_s, loop.time())
-        else:
-            next_offset, _ = await _next_ack(frames)
-            if next_offset <= in_flight.popleft():
-                return False
-            offset = max(offset, next_offset)
+async def send(channel: Channel, frames: FrameQueue, source: BlockSource) -> Outcome:
+    """Send `source` and return the outcome. Raises `Malformed`, OSError or TimeoutError."""
+    channel.send(FrameType.SNAPSHOT_BEGIN, source.offer)
+    in_flight = deque[int]()  # the size of each block
+    async with aclosing(source.blocks(await _next_body(frames, FrameType.SNAPSHOT_ACK))) as blocks:
+        async for block in blocks:
+            if not channel.send_bulk(FrameType.SNAPSHOT_BLOCK, block):
+                raise ConnectionError("the connection was closed")
+            in_flight.append(len(block))
+            while len(in_flight) >= WINDOW_BLOCKS or sum(in_flight) >= WINDOW_BYTES:
+                source.acknowledge(await _next_body(frames, FrameType.SNAPSHOT_ACK))
+                in_flight.popleft()
+    for _ in in_flight:
+        source.acknowledge(await _next_body(frames, FrameType.SNAPSHOT_ACK))
     channel.send(FrameType.SNAPSHOT_END, b"")
-    done = await frames.next(STEP_TIMEOUT_S * 10)
-    return done.kind is FrameType.SNAPSHOT_DONE and done.body == b"\x01"
+    body = await _next_body(frames, FrameType.SNAPSHOT_DONE, 2 * STEP_TIMEOUT_S)
+    try:
+        return Outcome(body)
+    except ValueError:
+        raise Malformed("SNAPSHOT_DONE has an unknown outcome") from None
 
 
-async def receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: ChunkSink) -> None:
+async def receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: BlockSink) -> None:
     """Receive one snapshot into `sink` and close the channel. Any error aborts the connection."""
     try:
-        complete = await _receive(channel, frames, sender, sink)
-    except* (Malformed, OSError, TimeoutError) as errors:
+        outcome = await _receive(channel, frames, sender, sink)
+    except* (Malformed, Corrupt, OSError, TimeoutError) as errors:
         channel.abort()
         sink.interrupted(sender, describe_error(errors.exceptions[0]))
     else:
-        channel.send(FrameType.SNAPSHOT_DONE, b"\x01" if complete else b"\x00")
+        channel.send(FrameType.SNAPSHOT_DONE, outcome.value)
         channel.close()
 
 
@@ -134,30 +137,31 @@ def describe_error(error: BaseException) -> str:
     return str(error) or type(error).__name__
 
 
-async def _receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: ChunkSink) -> bool:
-    begin = await frames.next(STEP_TIMEOUT_S)
-    if begin.kind is not FrameType.SNAPSHOT_BEGIN:
-        raise Malformed(f"expected SNAPSHOT_BEGIN, got {begin.kind.name}")
-    next_offset = await sink.begin(sender, *decode_begin(begin.body))
-    channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(next_offset, bytes((WINDOW_CHUNKS,))))
-    window = asyncio.Semaphore(WINDOW_CHUNKS)
+async def _receive(
+    channel: Channel, frames: FrameQueue, sender: MemberId, sink: BlockSink
+) -> Outcome:
+    writer = await sink.begin(sender, await _next_body(frames, FrameType.SNAPSHOT_BEGIN))
+    channel.send(FrameType.SNAPSHOT_ACK, writer.acceptance)
+    window = asyncio.Semaphore(WINDOW_BLOCKS)
 
-    async def store(offset: int, data: memoryview) -> None:
-        channel.send(FrameType.SNAPSHOT_ACK, encode_chunk(await sink.add(offset, data)))
+    async def store(block: bytes) -> None:
+        channel.send(FrameType.SNAPSHOT_ACK, await writer.add(block))
         window.release()
 
-    # The sink gets each chunk on arrival, so that the disk never waits for the busy event loop.
+    # The writer gets each block on arrival, so that the disk never waits for the busy event loop.
     async with asyncio.TaskGroup() as group:
-        while (frame := await frames.next(STEP_TIMEOUT_S)).kind is FrameType.SNAPSHOT_CHUNK:
+        while (frame := await frames.next(STEP_TIMEOUT_S)).kind is FrameType.SNAPSHOT_BLOCK:
             await window.acquire()
-            group.create_task(store(*decode_chunk(frame.body)))
+            group.create_task(store(frame.body))
     if frame.kind is not FrameType.SNAPSHOT_END:
         raise Malformed(f"expected SNAPSHOT_END, got {frame.kind.name}")
-    return await sink.finish()
+    return await writer.finish()
 
 
-async def _next_ack(frames: FrameQueue) -> tuple[int, memoryview]:
-    frame = await frames.next(STEP_TIMEOUT_S)
-    if frame.kind is not FrameType.SNAPSHOT_ACK:
-        raise ConnectionError(f"expected SNAPSHOT_ACK, got {frame.kind.name}")
-    return decode_chunk(frame.body)
+async def _next_body(
+    frames: FrameQueue, kind: FrameType, timeout_s: float = STEP_TIMEOUT_S
+) -> bytes:
+    frame = await frames.next(timeout_s)
+    if frame.kind is not kind:
+        raise Malformed(f"expected {kind.name}, got {frame.kind.name}")
+    return frame.body

@@ -317,7 +317,11 @@ class Member:
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self.state.flush()
-        self._snapshots.install(meta, lambda: self._on_snapshot_installed(meta))
+        self._snapshots.install(
+            meta,
+            lambda: self._on_snapshot_installed(meta),
+            keeps_log=meta.id.index <= self.core.commit,
+        )
 
     def send_snapshot(self, request: SendSnapshot) -> None:
         self._snapshots.send(request, lambda ok: self._effects.step(SnapshotSent(request.to, ok)))

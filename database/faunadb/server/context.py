@@ -4,17 +4,18 @@ The admin API listens before the data directory is open. `MemberServer` fills in
 startup proceeds, and `AdminService` and `PeerInbox` read it.
 """
 
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import COPIES, data_limit_bytes
 from faunadb.net.peers import PeerNetwork
+from faunadb.net.snapshot_transfer import Outcome
 from faunadb.node.admin.models import AdminError, DiskReport, InitRequest, PeerRejectionReport
 from faunadb.node.admin.service import PeerInfo
 from faunadb.ports import Identity
 from faunadb.raft.entries import MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot
 from faunadb.raft.state import Restored
 from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.runtime import RunningMember
@@ -27,8 +28,6 @@ class MemberContext:
 
     def __init__(self, opener: DirectoryOpener, transfer_log: TransferLog) -> None:
         self.opener, self.transfer_log = opener, transfer_log
-        # Reads and writes snapshot files for transfers, off the event loop.
-        self.transfer_executor = ThreadPoolExecutor(1, "transfers")
         # Set when `POST /cluster/init` has bootstrapped a cluster in the empty directory.
         self.bootstrapped: tuple[DataDirectory, Restored] | None = None
         # Both are None during recovery and while the data directory is empty.
@@ -75,21 +74,19 @@ class MemberContext:
     def receiving_snapshot(self, member: MemberId) -> bool:
         return self.running is not None and self.running.snapshots.sending == member
 
-    def open_snapshot(self, snapshot: Snapshot) -> OutgoingSnapshot:
-        """Open a retained snapshot for reading. The caller must close it."""
-        assert self.running is not None
-        snapshots = self.running.directory.snapshots
-        return OutgoingSnapshot(self.opener.files, snapshot, self.transfer_executor, snapshots)
-
-    async def send_snapshot(self, to: MemberId, snapshot: Snapshot) -> bool:
+    async def send_snapshot(self, request: SendSnapshot) -> bool:
         """Send a snapshot to a peer and return whether the peer stored it."""
         assert self.network is not None
-        source, step = self.open_snapshot(snapshot), self.transfer_log.start(to, snapshot.manifest)
-        on_failed = partial(self.transfer_log.failed, "snapshot_send_failed", step)
-        try:
-            is_stored = await self.network.send_snapshot(to, source, on_failed)
-        finally:
-            source.close()
-        if is_stored:
-            self.transfer_log.succeeded("snapshot_sent", step)
-        return is_stored
+        assert self.running is not None
+        manager, log = self.running.snapshots, self.transfer_log
+        offer = self.running.directory.offer(manager.policy.compactor.packed_bytes())
+        step = log.start(request.to, offer.size_bytes)
+        on_failed = partial(log.failed, "snapshot_send_failed", step)
+        with closing(OutgoingSnapshot(manager, offer, request.index_min)) as source:
+            outcome = await self.network.send_snapshot(request.to, source, on_failed)
+        if outcome is Outcome.STORED:
+            log.succeeded("snapshot_sent", step, source.index)
+        elif outcome is Outcome.MISMATCH:
+            on_failed("the pairs do not match the state hash; verifying this member's state")
+            manager.scrubber.hurry()
+        return outcome is Outcome.STORED

@@ -6,13 +6,11 @@ different data directory.
 """
 
 from collections.abc import Callable
-from functools import partial
 
-from faunadb.disk.snapshots import Snapshot
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.net.frames import Rejection, RejectReason
 from faunadb.node.driver import MemberDriver
-from faunadb.raft.entries import MemberId, Term
+from faunadb.raft.entries import MemberId, SnapshotMeta, Term
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.context import MemberContext
 from faunadb.server.monitoring.cluster_status import STATUS_MESSAGE_KIND, StatusCollector
@@ -77,16 +75,11 @@ class PeerInbox:
         running = self._context.running
         return running.state.feature_level if running is not None else FEATURE_LEVEL_BASE
 
-    def on_snapshot(self, sender: MemberId, snapshot: Snapshot) -> None:
-        """Pass a received, durable snapshot to Raft as an `InstallSnapshot` message."""
-        running, network = self._context.running, self._context.network
-        assert running is not None
+    def on_snapshot(self, sender: MemberId, meta: SnapshotMeta) -> bool:
+        """Pass a received, durable snapshot to Raft, and return whether Raft will install it."""
+        node, network = self._node, self._context.network
+        assert node is not None
         assert network is not None
-        hello = network.last_hello(sender)
-        if hello is not None:
-            if running.node.member.core.installing is None:  # otherwise Raft ignores this one
-                log = self._context.transfer_log
-                step = log.start(sender, snapshot.manifest)
-                running.snapshots.on_installed = partial(log.succeeded, "snapshot_installed", step)
-            message = InstallSnapshot(sender, Term(snapshot.id.term), snapshot.meta)
-            running.node.received(hello.nonce, message)
+        if (hello := network.last_hello(sender)) is not None:
+            node.received(hello.nonce, InstallSnapshot(sender, Term(meta.id.term), meta))
+        return node.member.core.installing is meta

@@ -271,12 +271,9 @@ class RunningMember:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
-                self._on_restart_recorded(token)
+                self._act(self.snapshots.end_install)
         if written:
             self.node.persisted(written)
-
-    def _on_restart_recorded(self, token: Token) -> None:
-        self.node.act(lambda: self.snapshots.restart_recorded(token))
 
     def _on_state_swapped(self, kv: KeyValue) -> None:
         self.state.reopen(kv)

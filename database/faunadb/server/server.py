@@ -24,8 +24,6 @@ from faunadb.api.limits import Limits
 from faunadb.api.transport.server import HttpServer
 from faunadb.disk.crash_marker import enable_crash_marker
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.net.join_listener import JoinListener
 from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials
@@ -33,7 +31,7 @@ from faunadb.node.admin.service import StartupIdentity
 from faunadb.node.cluster.readiness import ServingState
 from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
-from faunadb.server.bootstrap import DirectoryOpener, describe
+from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.context import MemberContext
 from faunadb.server.database import MemberDatabase
 from faunadb.server.drainer import Drainer
@@ -166,7 +164,6 @@ class MemberServer:
         if self._context.running is not None:
             self._context.running.close()
         self._log.event("server_stopped", clean=self._context.running is not None)
-        self._context.transfer_executor.shutdown()
 
     async def _recover(self) -> tuple[DataDirectory, Restored] | None:
         """Open the data directory on a thread, so that probes respond during a long recovery."""
@@ -205,13 +202,6 @@ class MemberServer:
         directory, _ = opened
         peer_listen = self._settings.peer_listen
         assert peer_listen is not None
-        receiver = Receiver(
-            self._context.opener.files,
-            LmdbEngines(self._context.opener.path),
-            directory.identity,
-            directory.snapshots,
-            describe,
-        )
         inbox = PeerInbox(self._context, self._log, self._on_removed)
         network = self._context.network = PeerNetwork(
             identity=directory.identity,
@@ -219,12 +209,6 @@ class MemberServer:
             version=self._version,
             credentials=self._credentials,
             handler=inbox,
-            sink=IncomingSnapshots(
-                receiver,
-                self._context.transfer_executor,
-                self._context.transfer_log,
-                inbox.on_snapshot,
-            ),
             settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
         memory = self._http_server.state.memory
@@ -238,6 +222,9 @@ class MemberServer:
             self._context.send_snapshot,
             memory=memory,
             flush_peers=network.flush,
+        )
+        network.sink = IncomingSnapshots(
+            directory, running.snapshots, self._context.transfer_log, inbox.on_snapshot
         )
         running.node.member.readiness.on_change = self._on_serving_changed
         self._admin_service.node = running.node

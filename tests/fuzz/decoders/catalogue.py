@@ -28,6 +28,7 @@ from faunadb.backup.manifest import Part
 from faunadb.backup.parts import PartWriter, read_part
 from faunadb.disk.marker_files import decode_marker, encode_marker
 from faunadb.disk.snapshots import Manifest, decode_manifest, encode_manifest
+from faunadb.disk.stream import blocks
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, WalLimits, segment_path
@@ -302,8 +303,18 @@ DECODERS = [
         net.decode_rejection,
         [net.encode_body(net.Rejection(net.RejectReason.BUSY, "later"))],
     ),
-    Decoder("peer: transfer begin", net.decode_begin, [net.encode_body((b"d" * 32, b"m" * 90))]),
-    Decoder("peer: transfer chunk", net.decode_chunk, [net.encode_chunk(1 << 20, b"x" * 50)]),
+    *(
+        Decoder(
+            f"snapshot stream: {type(message).__name__}",
+            partial(blocks.decode, kind=type(message)),
+            [blocks.encode(message)],
+        )
+        for message in (
+            blocks.Offer((b"c" * 16, 1, b"s" * 16), 1 << 20),
+            blocks.Acceptance(blocks.Position(b"t" * 16, 1, 2), 7),
+            blocks.Block(blocks.Position(), blocks.Position(), {b"a": None}, [(b"b", b"x")], b"m"),
+        )
+    ),
     Decoder(
         "peer: raft messages",
         messages.decode_message,

@@ -112,7 +112,7 @@ def test_stalled_snapshot_transfer_does_not_delay_shutdown(role: str) -> None:
     """The transfer completes after the member restarts."""
     with cluster(2, formed=False) as members:
         sender, receiver = members.members
-        bootstrap_with_compacted_log(members, sender)
+        bootstrap_with_long_log(members, sender)
         wait_until(receiver.status, "the second member responds")
         added = {"id": 2, "name": receiver.address.name}
         members.change_membership("add_learner", lambda _: added)
@@ -128,7 +128,7 @@ def test_stalled_snapshot_transfer_does_not_delay_shutdown(role: str) -> None:
     assert 0 == code
 
 
-def bootstrap_with_compacted_log(members: Cluster, first: MemberProcess) -> None:
+def bootstrap_with_long_log(members: Cluster, first: MemberProcess) -> None:
     """Bootstrap one member with so much data that a new member needs a snapshot."""
     wait_until(first.status, "the first member responds")
     body = {"cluster_id": members.cluster_id, "incarnation": 1}
@@ -138,8 +138,6 @@ def bootstrap_with_compacted_log(members: Cluster, first: MemberProcess) -> None
     text = f'Large.create({{ text: "{incompressible_text(DOCUMENT_BYTES)}" }}).id'
     for _ in range(DOCUMENTS):
         assert first.query(text).status == 200
-    for _ in range(2):
-        assert first.admin("/snapshot?fresh=true").status == 200
 
 
 def is_sending_snapshot(sender: MemberProcess) -> bool:

@@ -4,12 +4,11 @@ from support.disk.member import StoredMember
 
 
 def prepare_leader(storage: StoredMember) -> StoredMember:
-    """Give `storage` a snapshot that is ahead of the log of `run_workload`, and return it."""
+    """Give `storage` a state that is ahead of the log of `run_workload`, and return it."""
     storage.open()
     for _ in range(30):
         storage.append(3)
     storage.commit_and_apply()
-    storage.snapshot()
     return storage
 
 

@@ -13,7 +13,6 @@ import msgspec
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import Description, Engines
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
@@ -31,7 +30,7 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Token, Write
 from faunadb.store.keyspace.ports import Reader
 from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.streams import write_metadata
+from support.disk.streams import snapshot_blocks, write_metadata
 
 LIMITS = WalLimits(segment_bytes=8192, start_bytes=4096)
 CLUSTER, SALT = b"c" * 16, b"s" * 16
@@ -235,38 +234,26 @@ class StoredMember:
         self.opened.wal.compact(self.opened.snapshots.compaction_index())
 
     def install_from(self, leader: "StoredMember") -> None:
-        """Receive the leader's newest snapshot and replace the state with it."""
-        received = self.receive_from(leader)
-        if received is not None:
-            directory = self.opened
-            directory.swap_state(directory.build_state(received))
-            self.checkpoint()
-            directory.remove_old()
-
-    def receive_from(self, leader: "StoredMember") -> EntryId | None:
-        """Receive the leader's newest snapshot and restart the log at it.
-
-        Returns the snapshot's entry ID, or None if the snapshot is not ahead of the log.
-        """
-        snapshot = leader.opened.snapshots.newest()
-        assert snapshot is not None
-        if snapshot.id.index <= self.reported.last_index:
-            return None
-        source = ChunkReader(leader.files, snapshot)
-        directory = self.opened
-        receiver = Receiver(
-            self.files, self.engines, directory.identity, directory.snapshots, describe
-        )
-        at = receiver.begin(source.manifest_block, source.digest)
-        while at < source.data_bytes:
-            at = receiver.add(at, source.chunk(at))
-        installed = LogModel(snapshot.id, (), self.reported.hard_state)
-        self.pending = (installed,)
+        """Replace the state with a snapshot of the leader's, if that is ahead of the log."""
+        if leader.applied <= self.reported.last_index:
+            return
+        directory, received = self.opened, self.receive_from(leader).id
+        built = directory.adopt_incoming()
+        self.pending = (LogModel(received, (), self.reported.hard_state),)
         self.on_model_changed()
-        received = receiver.finish()
-        self.write(LogRestart(self.token(), received.id))
-        self.applied = received.id.index
-        return received.id
+        directory.begin_install(built, lambda: None, keeps_log=False)
+        self.write(LogRestart(self.token(), received))
+        self.applied = received.index
+        directory.end_install(built)
+        directory.remove_old()
+
+    def receive_from(self, leader: "StoredMember") -> SnapshotMeta:
+        """Receive and verify a snapshot of the leader's state, without installing it."""
+        incoming = self.opened.incoming
+        session, _ = incoming.begin(leader.opened.offer(0), 0)
+        for block in snapshot_blocks(leader.opened.state):
+            incoming.add(session, block)
+        return incoming.finish(session)
 
     # ------------------------------------------------------------ verification
 

@@ -1,11 +1,14 @@
 """States with a correct metadata record, for the tests of streamed snapshots."""
 
+from collections.abc import Iterator
 from random import Random
 
 import msgspec
 
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Engine
+from faunadb.disk.stream.blocks import Block
+from faunadb.disk.stream.sender import Sender, SenderLimits
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Writer
@@ -31,6 +34,17 @@ def write_metadata(writer: Writer, applied: tuple[int, int]) -> None:
 def pairs_of(state: KeyValue) -> dict[bytes, bytes]:
     with state.read() as reader:
         return dict(reader.scan(b"", None))
+
+
+def snapshot_blocks(state: LiveState, pairs_bytes: int = 4000) -> Iterator[Block]:
+    """Yield a snapshot of a state that does not change meanwhile."""
+    sender = Sender(state, b"transfer", SenderLimits(pairs_bytes=pairs_bytes))
+    while True:
+        read = sender.begin_block(0)
+        yield read.run()
+        sender.end_block(read)
+        if read.index is not None:
+            return
 
 
 class History:

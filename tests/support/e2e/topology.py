@@ -111,9 +111,9 @@ class Topology:
         )
 
     def received_snapshot(self, member: str) -> bool:
-        """Return whether the member's volume holds a snapshot received from another member."""
+        """Return whether a snapshot has replaced the empty state with which the member began."""
         namespace, faults = self.database.namespace, Faults.of(self.database.cluster)
-        return bool(faults.found(namespace, f"data-{member}", "snap-*/RECEIVED"))
+        return bool(faults.found(namespace, f"data-{member}", "state-[2-9]"))
 
     def events(self) -> list[str]:
         """Return the reasons of the FaunaCluster events in the namespace, oldest first."""

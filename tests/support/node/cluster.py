@@ -205,7 +205,7 @@ class FakeSnapshots:
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         self.sending_to.append(request.to)
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         raise AssertionError("unexpected call: the log is never compacted")
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:

@@ -45,6 +45,20 @@ class Block(msgspec.Struct, frozen=True, array_like=True):
     metadata_digest: bytes = b""
 
 
+class Offer(msgspec.Struct, frozen=True, array_like=True):
+    """The first message to a peer. `origin` is the cluster ID, the incarnation and its salt."""
+
+    origin: tuple[bytes, int, bytes]
+    size_bytes: _Count  # an estimate of the peer's new state file
+
+
+class Acceptance(msgspec.Struct, frozen=True, array_like=True):
+    """The response to an `Offer`: the peer's last block, and the lowest index that it accepts."""
+
+    after: Position
+    index_min: _Count
+
+
 def encode(message: object) -> bytes:
     """Encode a block or another message of a transfer, after a byte with the format version."""
     return bytes((FORMAT,)) + msgspec.msgpack.encode(message)

@@ -27,7 +27,7 @@ class Received(msgspec.Struct, frozen=True, array_like=True):
 class Receiver:
     """Writes blocks to `target`, which is empty or holds exactly what `received` describes.
 
-    `record` is None until the snapshot is complete and verified.
+    `record` is None unless the latest block has completed the snapshot, which is then verified.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class Receiver:
         supported_level: int = FEATURE_LEVEL,
     ) -> None:
         self._target, self.received = target, received
-        self._index_min, self._supported_level = index_min, supported_level
+        self.index_min, self._supported_level = index_min, supported_level
         self.record: StateMetadata | None = None
 
     def add(self, block: Block) -> None:
@@ -50,7 +50,7 @@ class Receiver:
         transfer must start again.
         """
         last = self.received.position
-        if block.after != last or self.record is not None:
+        if block.after != last:
             raise Malformed(f"the snapshot block at {block.position} does not follow {last}")
         record = None
         with self._target.write() as writer:
@@ -68,9 +68,9 @@ class Receiver:
             check_feature_level(record.feature_level, self._supported_level)
         except UnsupportedFormat as error:  # the sender's data, so this process keeps running
             raise Malformed(error.detail) from error
-        if record.applied_index < self._index_min:
+        if record.applied_index < self.index_min:
             raise Malformed(
-                f"the snapshot ends at index {record.applied_index}, before {self._index_min}"
+                f"the snapshot ends at index {record.applied_index}, before {self.index_min}"
             )
         if _summary(totals) != _summary(record):
             raise Corrupt(

@@ -12,6 +12,7 @@ The member can crash after any step. A restart uses the old state until the new 
 checkpoint (safety rule 30 in `docs/internals/safety.md`).
 """
 
+import sys
 from collections.abc import Callable, Generator, Iterator
 from enum import Enum, auto
 from functools import partial
@@ -111,7 +112,8 @@ class Compactor:
         self, sender: Sender, built: BuiltState, is_cancelled: Callable[[], bool]
     ) -> Generator[Step, None, bool]:
         """Copy the state. Return True in the step in which `built` has become equal to it."""
-        target, receiver, synced_bytes = built.engine, Receiver(built.engine), 0
+        target, synced_bytes = built.engine, 0
+        receiver = Receiver(target, supported_level=sys.maxsize)  # the member already runs on it
         while not (self.error or is_cancelled()):
             is_last = sender.has_sent_all_pairs and sender.backlog_bytes <= LAST_BLOCK_BYTES_MAX
             if is_last and self._directory.state.is_writing:

@@ -1,7 +1,7 @@
 """Background tasks that take, send and install snapshots, and compact and scrub the state.
 
 `SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
-steps (copying, hashing, verifying) on one dedicated thread, so they never overlap and never block
+steps (copying, receiving, verifying) on one dedicated thread, so they never overlap and never block
 the event loop. Snapshots are sent to one member at a time.
 
 Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
@@ -15,16 +15,15 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
-from faunadb.raft.events import SendSnapshot, Token
+from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
 from faunadb.server.storage.scrubber import Scrubber, VerifyHash
@@ -32,13 +31,15 @@ from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPol
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
+ABANDONED_S = 120.0  # a partly received state is deleted after one to two of these without a block
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
+_Result = TypeVar("_Result")
 
 
 class Transfer(Protocol):
     """Sends a snapshot over a dedicated connection and returns whether the peer stored it."""
 
-    def __call__(self, to: MemberId, snapshot: Snapshot) -> Awaitable[bool]: ...
+    def __call__(self, request: SendSnapshot) -> Awaitable[bool]: ...
 
 
 class SnapshotManager:
@@ -72,7 +73,7 @@ class SnapshotManager:
             memory_bytes=log_memory_bytes,
             log_bytes_min=log_bytes_min,
         )
-        self.on_installed: Callable[[], None] = lambda: None  # called after each swap
+        self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
         self._directory = directory
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
@@ -82,7 +83,7 @@ class SnapshotManager:
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
-        self._restarts = asyncio.Queue[Token]()  # bounded by Raft: one install at a time
+        self._install_begun, self._install_ended = asyncio.Event(), asyncio.Event()
 
     # ------------------------------------------------------------ SnapshotService
 
@@ -93,9 +94,10 @@ class SnapshotManager:
         except asyncio.QueueFull:
             done(False)  # noqa: FBT003 - the callback takes a positional flag
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         """Start replacing the state with a received snapshot. `done` is called after the swap."""
-        self.policy.begin_install(meta, done)
+        self.policy.begin_install(meta, done, keeps_log=keeps_log)
+        self._install_begun.set()
 
     @property
     def stage(self) -> SnapshotStage:
@@ -119,14 +121,19 @@ class SnapshotManager:
 
     # ------------------------------------------------------------ for the server
 
-    def restart_recorded(self, token: Token) -> None:
-        """Continue an install after the WAL has persisted its restart record."""
-        self._restarts.put_nowait(token)
+    def end_install(self) -> None:
+        """End an install once the log continues the new state, as after a restart record."""
+        self.policy.end_install(self._swapped)
+        self._install_ended.set()
+        self._install_ended.clear()
 
-    @property
-    def sending(self) -> MemberId:
-        """The member that is receiving a snapshot, or 0."""
-        return self.policy.sending_to
+    async def wait_for_install(self) -> None:
+        """Wait for the next end of an install."""
+        await self._install_ended.wait()
+
+    async def run_blocking(self, work: Callable[[], _Result]) -> _Result:
+        """Run `work` on the snapshot thread."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     def newest(self) -> SnapshotMeta | None:
         """Return the metadata of the newest retained snapshot, if there is one."""
@@ -140,7 +147,7 @@ class SnapshotManager:
             with self._directory.engine.read() as reader:
                 work(reader)
 
-        await asyncio.get_running_loop().run_in_executor(self._executor, read)
+        await self.run_blocking(read)
 
     async def take_now(self) -> bool:
         """Take a snapshot of the applied state, unless the newest one is already up to date.
@@ -164,6 +171,7 @@ class SnapshotManager:
                     self._take_loop(loop),
                     self._send_loop(),
                     self._install_loop(loop),
+                    self._expire_loop(),
                     self.scrubber.run(self._executor),
                 ):
                     group.create_task(self._report_fatal_errors(work))
@@ -205,27 +213,25 @@ class SnapshotManager:
     async def _send_loop(self) -> None:
         while True:
             request, done = await self._sends.get()
-            snapshot = self.policy.find(request)
-            if snapshot is None:
-                await self.take_now()
-                snapshot = self.policy.find(request)
-            ok = False
-            if snapshot is not None and self._transfer is not None:
-                self.policy.begin_send(request.to, snapshot)
-                try:
-                    ok = await self._transfer(request.to, snapshot)
-                finally:
-                    self.policy.end_send()
+            self.sending = request.to
+            ok = self._transfer is not None and await self._transfer(request)
+            self.sending = MemberId(0)
             self._act(partial(done, ok))
 
     async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            token = await self._restarts.get()
-            built = await loop.run_in_executor(self._executor, self.policy.build_state, token)
-            self._act(partial(self.policy.swap_state, token, built, self._swapped))
-            self.policy.end_install(token)
-            self.on_installed()
+            await self._install_begun.wait()
+            self._install_begun.clear()
+            built = await self.run_blocking(self._directory.adopt_incoming)
+            self._act(partial(self.policy.commit_install, built, self.end_install))
+            if self.policy.installing is not None:
+                await self.wait_for_install()
             await self._remove_old_state(loop)
+
+    async def _expire_loop(self) -> None:
+        while True:
+            await asyncio.sleep(ABANDONED_S)
+            await self.run_blocking(self._directory.incoming.discard_if_unused)
 
     async def _remove_old_state(self, loop: asyncio.AbstractEventLoop) -> None:
         is_durable = asyncio.Event()

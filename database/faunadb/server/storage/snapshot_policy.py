@@ -7,14 +7,15 @@ threads, event loop or clock, so the same code can run under the simulator. The 
     take      `tick` reports pending work -> `plan_work` -> `drop_older` -> `take`
     compact   `tick` reports pending work -> `plan_work` -> the steps of `compact`
               -> a checkpoint -> `remove_old`
-    send      `find` (after `take`, if it finds nothing) -> `begin_send` -> `end_send`
-    install   `begin_install` -> the WAL persists the restart record -> `build_state`
-              -> `swap_state` -> `end_install` -> a checkpoint -> `remove_old`
+    send      `outgoing.open` -> the blocks -> `Transfer.close`
+    install   `begin_install` -> `DataDirectory.adopt_incoming` -> `commit_install`
+              -> the WAL persists the restart record -> `end_install` -> a checkpoint
+              -> `remove_old`
 
 The member can crash after any install step. The order of the steps keeps the data directory
 recoverable (safety rule 17 in `docs/internals/safety.md`).
 
-Invariants: `drop_older`, `take`, `finish_take`, `build_state` and `remove_old` block on disk I/O.
+Invariants: `drop_older`, `take`, `finish_take` and `remove_old` block on disk I/O.
 They may run on another thread, but only one at a time. All other methods run on the member's event
 loop.
 """
@@ -23,18 +24,19 @@ import errno
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 
 from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
+from faunadb.disk.space import Space, SpaceDecision, admit, room_needed
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
-from faunadb.raft.entries import Index, MemberId, SnapshotMeta
-from faunadb.raft.events import SendSnapshot, Token
+from faunadb.raft.entries import EntryId, Index, SnapshotMeta
+from faunadb.raft.events import Token
 from faunadb.server.storage.compactor import Compactor, Pause, Step
 from faunadb.server.storage.log_retention import LogRetention
 from faunadb.store.keyspace.ports import KeyValue
@@ -73,6 +75,16 @@ class TakeResult:
     corrupt: tuple[str, ...]  # one message for each retained snapshot that failed verification
 
 
+@dataclass
+class Install:
+    """The installation of a received snapshot. `done` reports its end to Raft."""
+
+    id: EntryId
+    done: Callable[[], None]
+    keeps_log: bool  # the log contains the entry `id`
+    built: BuiltState | None = None
+
+
 class SnapshotPolicy:
     """The snapshot decisions of one member, for one process lifetime.
 
@@ -98,10 +110,8 @@ class SnapshotPolicy:
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
         self._memory_bytes = memory_bytes
         self.admission: SpaceDecision | None = None  # None until the first tick
+        self.installing: Install | None = None
         self.retention: LogRetention | None = None  # None keeps no log for others
-        self.sending_to = MemberId(0)  # 0 when no transfer is in progress
-        self._sending_index: Index | None = None
-        self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
         self._install_count = 0
         self._is_taking = False
         self._may_start = False  # the due work may run now
@@ -151,7 +161,7 @@ class SnapshotPolicy:
             was_refusing=not self.may_write(only_deletes=False),
             log_bytes_min=self._log_bytes_min,
         )
-        self._wanted_bytes = self._directory.snapshots.refused_bytes = 0
+        self._wanted_bytes = self._directory.incoming.refused_bytes = 0
         self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
         self.outgoing.expire()
         self._compact_log(applied, admission)
@@ -199,10 +209,10 @@ class SnapshotPolicy:
         if through > (durable := checkpoints.durable.description.applied.index):
             checkpoints.request_if_changed()
             through = durable
-        if self._sending_index is not None and not admission.space.wanted:
-            # Keep the entries that the receiver needs after its snapshot. Once writes have to wait
-            # for space, they take priority and the receiver gets another snapshot.
-            through = min(through, self._sending_index)
+        if (sent := self.outgoing.installing_index) is not None:
+            # The receiver needs the entries after its snapshot. If space is short, writes wait
+            # until it has installed the snapshot or the transfer has timed out.
+            through = min(through, Index(sent))
         if self.retention is not None:
             through = self.retention.compaction_index(through, is_short=admission.is_short)
         if through:
@@ -211,7 +221,7 @@ class SnapshotPolicy:
 
     def _is_snapshot_due(self) -> bool:
         admission, snapshots = self.admission, self._directory.snapshots
-        if admission is None or (admission.is_short and snapshots.is_receiving):
+        if admission is None or (admission.is_short and self._directory.incoming.is_receiving):
             return False
         newest = snapshots.newest()
         # A corrupt snapshot was discarded, and the log before it is gone.
@@ -234,7 +244,7 @@ class SnapshotPolicy:
         """Return whether space is short and the log cannot be compacted to the newest snapshot."""
         snapshots = self._directory.snapshots
         newest = snapshots.newest()
-        if self.admission is None or not self.admission.is_short or self._installs:
+        if self.admission is None or not self.admission.is_short or self.installing:
             return False
         through = snapshots.compaction_index(keep_fallback=False)
         return newest is not None and through < newest.id.index
@@ -247,20 +257,16 @@ class SnapshotPolicy:
                 self.stage is SnapshotStage.TAKING,
                 self._is_dropping,
                 self._has_old_state,
-                self._installs,
-                snapshots.is_receiving,
+                self.installing,
+                directory.incoming.is_receiving,
             )
         )
-        older_bytes, newest, readers = (
-            snapshots.older_bytes(),
-            snapshots.newest(),
-            snapshots.readers,
-        )
+        older_bytes, newest = snapshots.older_bytes(), snapshots.newest()
         snapshot_index = newest.id.index if newest else Index(0)
         snapshot_bytes = newest.manifest.data_bytes if newest else 0
         free, usage = self._files.free_bytes(), directory.engine.usage()
         capacity = free + usage.file_bytes + snapshot_bytes + older_bytes + wal.total_bytes()
-        if self.admission is not None and (is_busy or readers):
+        if self.admission is not None and is_busy:
             # Files that are being written or deleted are missing from the sum, or counted twice.
             capacity = max(self.admission.space.capacity, capacity - older_bytes)
         log_in_snapshot = wal.removable_bytes(min(applied, snapshot_index)) if newest else 0
@@ -282,7 +288,7 @@ class SnapshotPolicy:
             log_since_snapshot=max(written, log_applied),
             log_in_snapshot=log_in_snapshot,
             log_applied=log_applied,
-            wanted=max(self._wanted_bytes, snapshots.refused_bytes),
+            wanted=max(self._wanted_bytes, directory.incoming.refused_bytes),
             is_busy=is_busy,
             may_snapshot=applied > snapshot_index,
             may_compact=not self._compaction_pause_ticks,
@@ -328,7 +334,7 @@ class SnapshotPolicy:
 
     def begin_take(self) -> bool:
         """Enter the `TAKING` stage. Return False if an install is about to replace the state."""
-        if self._installs:
+        if self.installing:
             return False
         self._is_taking = True
         return True
@@ -373,7 +379,7 @@ class SnapshotPolicy:
         install_count = self._install_count
 
         def is_cancelled() -> bool:
-            is_installing = bool(self._installs) or self._install_count != install_count
+            is_installing = bool(self.installing) or self._install_count != install_count
             return is_installing or is_snapshot_wanted() or self._is_snapshot_urgent()
 
         if is_cancelled():
@@ -391,53 +397,38 @@ class SnapshotPolicy:
         self._directory.remove_old()
         self._has_old_state = False
 
-    # ------------------------------------------------------------ sending
-
-    def find(self, request: SendSnapshot) -> Snapshot | None:
-        """Return a retained snapshot that satisfies `request`, or None if one must be taken."""
-        return self._directory.snapshots.find(request.index_min)
-
-    def begin_send(self, to: MemberId, snapshot: Snapshot) -> None:
-        """Record a transfer, so that compaction keeps the entries that follow `snapshot`."""
-        self.sending_to, self._sending_index = to, snapshot.id.index
-
-    def end_send(self) -> None:
-        """Record that the transfer has ended, successfully or not."""
-        self.sending_to, self._sending_index = MemberId(0), None
-
     # ------------------------------------------------------------ installing
 
-    def begin_install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        """Submit the WAL restart record for a received snapshot that is already durable.
+    def begin_install(
+        self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool
+    ) -> None:
+        """Begin to install the state that the directory has received and verified."""
+        assert self.installing is None, "Raft installs one snapshot at a time"
+        self._install_count += 1
+        self.installing = Install(meta.id, done, keeps_log)
+
+    def commit_install(self, built: BuiltState, on_log_kept: Callable[[], None]) -> None:
+        """Take a checkpoint of the received state, and then submit the WAL's restart record.
 
         The record's token has a negative sequence number, which distinguishes it from Raft's
-        writes. When the WAL reports that token as persisted, pass it to `build_state`.
+        writes. When the WAL reports that token as persisted, call `end_install`. If the log is
+        kept, there is no record, and `on_log_kept` must call it.
         """
-        self._install_count += 1
-        token = Token(meta.id.term, -self._install_count)
-        self._installs[token.sequence] = (meta, done)
-        self._log.submit(LogRestart(token, meta.id))
+        install = self.installing
+        assert install is not None
+        install.built = built
+        restart = LogRestart(Token(install.id.term, -self._install_count), install.id)
+        done = on_log_kept if install.keeps_log else partial(self._log.submit, restart)
+        self._directory.begin_install(built, done, keeps_log=install.keeps_log)
 
-    def build_state(self, token: Token) -> BuiltState:
-        """Build a new state directory from the snapshot that is being installed."""
-        meta, _ = self._installs[token.sequence]
-        snapshots, files = self._directory.snapshots, self._files
-        size = max((snapshot.manifest.data_bytes for snapshot in snapshots.all()), default=0)
-        if files.free_bytes() < size + last_reserve_bytes(files.total_bytes()):
-            snapshots.drop_older(than=meta.id.index)
-        return self._directory.build_state(meta.id)
-
-    def swap_state(
-        self, token: Token, built: BuiltState, on_swapped: Callable[[KeyValue], None]
-    ) -> None:
+    def end_install(self, on_swapped: Callable[[KeyValue], None]) -> None:
         """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
-        _, done = self._installs[token.sequence]
-        self._directory.state.abort_senders("the sender has installed a snapshot")
-        on_swapped(self._directory.swap_state(built))
+        install, self.installing = self.installing, None
+        assert install is not None
+        assert install.built is not None
+        on_swapped(self._directory.end_install(install.built))
         self._snapshot_written_bytes = self._directory.state.written_bytes()
         self._has_old_state = True
-        done()
-
-    def end_install(self, token: Token) -> None:
-        """Allow snapshots again. The driver then calls `remove_old`."""
-        del self._installs[token.sequence]
+        if not install.keeps_log:
+            self._compacted_through = install.id.index
+        install.done()

@@ -1,122 +1,113 @@
-"""Adapters between snapshot files (`disk`) and the snapshot transfer protocol (`net`).
+"""Adapters between streamed snapshots (`disk`) and the snapshot transfer protocol (`net`).
 
-The two packages do not import each other. Disk I/O runs on an executor, so a slow disk never delays
-a heartbeat.
+The two packages do not import each other. Disk I/O runs on other threads, so a slow disk never
+delays a heartbeat.
 """
 
-import asyncio
 from collections.abc import AsyncGenerator, Callable
-from concurrent.futures import Executor, Future
+from contextlib import aclosing
+from functools import partial
 
-from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot, Snapshots, decode_manifest
+from faunadb.disk.directory import DataDirectory
+from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
+from faunadb.disk.stream.outgoing import Transfer
 from faunadb.errors import Corrupt
-from faunadb.ports import Files
-from faunadb.raft.entries import MemberId
-from faunadb.server.storage.transfer_log import TransferLog
-
-ABANDONED_S = 120.0
-READ_AHEAD_CHUNKS = 3  # without read-ahead, each chunk waits for two event loop iterations
+from faunadb.net.snapshot_transfer import Outcome
+from faunadb.raft.entries import MemberId, SnapshotMeta
+from faunadb.server.storage.snapshot_manager import SnapshotManager
+from faunadb.server.storage.transfer_log import TransferLog, TransferStep
 
 
 class OutgoingSnapshot:
-    """A `ChunkSource` that reads a retained snapshot.
+    """A `BlockSource` that ends at `index_min` or later. The caller must call `close`."""
 
-    A snapshot that turns out to be corrupt is abandoned, so that the next request gets another one.
-    Otherwise joins and backups would fail until the next snapshot became due.
-    """
+    def __init__(self, manager: SnapshotManager, offer: Offer, index_min: int) -> None:
+        self._manager, self._index_min = manager, index_min
+        self.offer = encode(offer)
+        self._transfer: Transfer | None = None
 
-    def __init__(
-        self, files: Files, snapshot: Snapshot, executor: Executor, snapshots: Snapshots
-    ) -> None:
-        self._source, self._executor = ChunkReader(files, snapshot), executor
-        self._snapshot, self._snapshots = snapshot, snapshots
-        snapshots.readers += 1
-        self.digest = self._source.digest
-        self.manifest_block = self._source.manifest_block
-        self.data_bytes = self._source.data_bytes
-        self._reads: dict[int, Future[bytes]] = {}  # by offset
+    @property
+    def index(self) -> int:
+        """The index of the snapshot, or 0 until its last block has been read."""
+        return (self._transfer and self._transfer.end_index) or 0
 
-    async def chunk(self, offset: int) -> bytes:
-        """Return the chunk at `offset` and start reading the next ones. Raises `Corrupt`."""
-        read_ahead = range(offset + CHUNK_BYTES, self.data_bytes, CHUNK_BYTES)[:READ_AHEAD_CHUNKS]
-        self._reads = {
-            position: self._reads.get(position) or self._executor.submit(self._read, position)
-            for position in (offset, *read_ahead)
-        }
-        read = self._reads.pop(offset)
-        return read.result() if read.done() else await asyncio.wrap_future(read)
+    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+        accepted, manager = decode(acceptance, Acceptance), self._manager
+        index_min = max(self._index_min, accepted.index_min)
+        self._transfer = manager.policy.outgoing.open(accepted.after, index_min, is_for_peer=True)
+        async with aclosing(manager.block_reader.blocks(self._transfer)) as blocks:
+            async for _, data in blocks:
+                yield data
 
-    def _read(self, offset: int) -> bytes:
-        try:
-            return self._source.chunk(offset)
-        except Corrupt:
-            self._snapshots.discard(self._snapshot)
-            raise
-
-    async def chunks(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """Yield the data from `offset`, which need not be a chunk boundary, to the end."""
-        chunk_number, skip = divmod(offset, 1024 * 1024)
-        position = chunk_number * 1024 * 1024
-        while position < self.data_bytes:
-            data = await self.chunk(position)
-            yield data[skip:]
-            position, skip = position + len(data), 0
-            await asyncio.sleep(0)  # neither a completed read nor a fast client suspends this task
+    def acknowledge(self, body: bytes) -> None:
+        assert self._transfer is not None, "only blocks are acknowledged"
+        self._transfer.sender.acknowledge(decode(body, Position))
 
     def close(self) -> None:
-        """Close the file after any pending reads, which would otherwise report it as corrupt."""
-        self._executor.submit(self._source.close)
-        self._snapshots.readers -= 1
+        if self._transfer is not None:
+            self._transfer.close()
 
 
 class IncomingSnapshots:
-    """A `ChunkSink` that writes to disk and calls `on_received` for each complete snapshot."""
+    """A `BlockSink`. `on_received` offers a snapshot to Raft and returns whether it is wanted."""
 
     def __init__(
         self,
-        receiver: Receiver,
-        executor: Executor,
+        directory: DataDirectory,
+        manager: SnapshotManager,
         log: TransferLog,
-        on_received: Callable[[MemberId, Snapshot], None],
+        on_received: Callable[[MemberId, SnapshotMeta], bool],
     ) -> None:
-        self._receiver, self._executor, self._on_received = receiver, executor, on_received
-        self._log, self._step = log, log.start(MemberId(0), None)  # the latest transfer
-        self._expiry: asyncio.TimerHandle | None = None
-        self._postpone_expiry()  # an earlier process may have left a partial snapshot
+        self.directory, self.manager, self.log = directory, manager, log
+        self.on_received = on_received
+        self._step = log.start(MemberId(0))  # the latest transfer
 
-    def _postpone_expiry(self) -> None:
-        """Delete a partly received snapshot once no sender has continued it for a while."""
-        if self._expiry is not None:
-            self._expiry.cancel()
-        loop = asyncio.get_running_loop()
-        self._expiry = loop.call_later(ABANDONED_S, self._executor.submit, self._receiver.discard)
-
-    async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
-        self._step = self._log.start(sender, decode_manifest(manifest_block))
-        self._postpone_expiry()
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(
-            self._executor, self._receiver.begin, manifest_block, digest
-        )
-
-    async def add(self, offset: int, data: memoryview) -> int:
-        self._postpone_expiry()
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._executor, self._receiver.add, offset, data)
-
-    async def finish(self) -> bool:
-        loop = asyncio.get_running_loop()
-        try:
-            snapshot = await loop.run_in_executor(self._executor, self._receiver.finish)
-        except (Corrupt, CopyAborted) as error:
-            self._log.failed("snapshot_receive_failed", self._step, repr(error))
-            return False
-        self._log.succeeded("snapshot_received", self._step)
-        self._on_received(self._step.peer, snapshot)
-        return True
+    async def begin(self, sender: MemberId, offer: bytes) -> "_Writer":
+        offered = decode(offer, Offer)
+        step = self._step = self.log.start(sender, offered.size_bytes)
+        index_min = self.directory.snapshot_index_min
+        begin = partial(self.directory.incoming.begin, offered, index_min)
+        session, after = await self.manager.run_blocking(begin)
+        return _Writer(self, session, step, encode(Acceptance(after, index_min)))
 
     def interrupted(self, sender: MemberId, error: str) -> None:
-        step = self._step if self._step.peer == sender else self._log.start(sender, None)
-        self._log.failed("snapshot_receive_failed", step, error)
+        step = self._step if self._step.peer == sender else self.log.start(sender)
+        self.log.failed("snapshot_receive_failed", step, error)
+
+
+class _Writer:
+    """The `BlockWriter` of one connection."""
+
+    def __init__(
+        self, sink: IncomingSnapshots, session: int, step: TransferStep, acceptance: bytes
+    ) -> None:
+        self._sink, self._incoming = sink, sink.directory.incoming
+        self._session, self._step, self.acceptance = session, step, acceptance
+        self._mismatch = ""
+
+    async def add(self, block: bytes) -> bytes:
+        return encode(await self._sink.manager.run_blocking(partial(self._add, block)))
+
+    def _add(self, block: bytes) -> Position:
+        try:
+            return self._incoming.add(self._session, decode(block, Block))
+        except Corrupt as error:
+            if error.reason != "snapshot":
+                raise
+            self._mismatch = error.detail  # The sender must learn of it, so keep the connection.
+            return Position()
+
+    async def finish(self) -> Outcome:
+        manager, log, step = self._sink.manager, self._sink.log, self._step
+        if self._mismatch:
+            log.failed("snapshot_receive_failed", step, self._mismatch)
+            return Outcome.MISMATCH
+        meta = await manager.run_blocking(partial(self._incoming.finish, self._session))
+        log.succeeded("snapshot_received", step, meta.id.index)
+        step = log.start(step.peer, step.size_bytes)
+        if self._sink.on_received(step.peer, meta):
+            await manager.wait_for_install()
+            log.succeeded("snapshot_installed", step, meta.id.index)
+        else:
+            await manager.run_blocking(self._incoming.discard)
+        return Outcome.STORED

@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 import msgspec
 
-from faunadb.disk.snapshots import Manifest
 from faunadb.raft.entries import MemberId
 from faunadb.server.process.log import Logger
 
@@ -14,10 +13,10 @@ FAILURE_INTERVAL_S = 5.0  # the leader repeats a failed transfer after every hea
 
 
 class TransferStep(msgspec.Struct, frozen=True):
-    """The sending, receiving or installing of a snapshot. `manifest` is None if it is unknown."""
+    """The sending, receiving or installing of a snapshot. `size_bytes` is an estimate, or 0."""
 
     peer: MemberId
-    manifest: Manifest | None
+    size_bytes: int
     started_s: float
 
 
@@ -29,12 +28,12 @@ class TransferLog:
         self._failures = Counter[tuple[str, MemberId]]()  # that were not logged yet
         self._quiet_until_s: dict[tuple[str, MemberId], float] = {}
 
-    def start(self, peer: MemberId, manifest: Manifest | None) -> TransferStep:
+    def start(self, peer: MemberId, size_bytes: int = 0) -> TransferStep:
         """Return a step that starts now."""
-        return TransferStep(peer, manifest, self._now_s())
+        return TransferStep(peer, size_bytes, self._now_s())
 
-    def succeeded(self, event: str, step: TransferStep) -> None:
-        self._logger.event(event, level="info", **self._fields(step))
+    def succeeded(self, event: str, step: TransferStep, index: int) -> None:
+        self._logger.event(event, level="info", index=index, **self._fields(step))
 
     def failed(self, event: str, step: TransferStep, error: str) -> None:
         """Log a failure, at most once in `FAILURE_INTERVAL_S` for each event and peer."""
@@ -48,7 +47,6 @@ class TransferLog:
     def _fields(self, step: TransferStep) -> dict[str, object]:
         return {
             "peer": step.peer,
-            "index": step.manifest.id.index if step.manifest else 0,
-            "bytes": step.manifest.data_bytes if step.manifest else 0,
+            "bytes": step.size_bytes,
             "duration_s": round(self._now_s() - step.started_s, 3),
         }

@@ -102,7 +102,7 @@ def test_workload_rolls_compacts_and_installs() -> None:
 
     assert "rename wal/spare.wal" in operations
     assert any(step.startswith("remove wal/") for step in operations)
-    assert any(step.startswith("rename snap.receiving") for step in operations)
+    assert any(step.startswith("rename incoming") for step in operations)
     assert any(step.startswith("remove state-1") for step in operations)
     assert any(step.startswith("remove snap-") for step in operations)
 

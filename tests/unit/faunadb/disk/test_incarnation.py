@@ -19,8 +19,8 @@ from faunadb.disk.directory import (
 )
 from faunadb.disk.identity import read_identity
 from faunadb.disk.incarnation import BeginIncarnation
-from faunadb.disk.snapshot_transfer import Receiver
-from faunadb.disk.snapshots import Manifest, encode_manifest, manifest_digest
+from faunadb.disk.snapshots import Manifest, encode_manifest
+from faunadb.disk.stream.blocks import Offer
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Identity
 from faunadb.raft.core import force_new_cluster, restore
@@ -288,13 +288,12 @@ def recover_until_fault(disk: SimDisk, kind: str, number: int) -> bytes | None:
 
 
 def test_state_is_rebuilt_from_snapshot_of_previous_incarnation() -> None:
-    """The local log continues from that snapshot. It is not offered to other members."""
+    """The local log continues from that snapshot."""
     storage = survivor()
     directory = recover(storage.disk)
     snapshot = directory.snapshots.newest()
     assert snapshot is not None
     assert 1 == snapshot.manifest.incarnation
-    assert directory.snapshots.find(Index(1)) is None
     storage.disk.lose_power()
     rebuilt = open_as(storage.disk, 2)
 
@@ -322,14 +321,9 @@ def test_snapshot_from_another_history_is_deleted() -> None:
 def test_receiver_rejects_snapshot_of_another_incarnation() -> None:
     """If two survivors were recovered to the same incarnation, the salt distinguishes them."""
     directory = recover(survivor().disk)
-    snapshot = directory.snapshots.newest()
-    assert snapshot is not None
-    disk = SimDisk(Random(3))
-    receiver = Receiver(disk, SimEngines(disk), directory.identity, directory.snapshots, describe)
-    for number, salt in ((1, snapshot.manifest.incarnation_salt), (2, b"x" * 16)):
-        block = encode_manifest(with_incarnation(snapshot.manifest, number, salt))
+    for number, salt in ((1, directory.identity.incarnation_salt), (2, b"x" * 16)):
         with pytest.raises(Malformed, match="another cluster or incarnation"):
-            receiver.begin(block, manifest_digest(block))
+            directory.incoming.begin(Offer((CLUSTER, number, salt), 0), 0)
 
 
 def with_incarnation(manifest: Manifest, number: int, salt: bytes) -> Manifest:

@@ -11,9 +11,8 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.member import Storage, describe
+from faunadb_sim.disk import SimDisk
+from support.disk.member import Storage
 
 HANG_S = 60.0
 # A thread that is still running after this time is assumed to be blocked on a lock. If it is only
@@ -59,16 +58,7 @@ def receive_snapshot(storage: Storage) -> None:
     leader.open()
     leader.append(storage.reported.last_index)
     leader.commit_and_apply()
-    leader.snapshot()
-    newest = leader.opened.snapshots.newest()
-    assert newest is not None
-    source, directory = ChunkReader(leader.disk, newest), storage.opened
-    engines = SimEngines(storage.disk)
-    receiver = Receiver(storage.disk, engines, directory.identity, directory.snapshots, describe)
-    at = receiver.begin(source.manifest_block, source.digest)
-    while at < source.data_bytes:
-        at = receiver.add(at, source.chunk(at))
-    receiver.finish()
+    storage.receive_from(leader)
 
 
 def storage_with_snapshots() -> Storage:

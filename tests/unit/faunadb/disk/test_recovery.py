@@ -538,23 +538,6 @@ def test_unreadable_newest_snapshot_is_discarded(storage: Storage) -> None:
     assert newest.path not in storage.disk.list("")
 
 
-def test_obsolete_state_is_removed_before_installing_snapshot(storage: Storage) -> None:
-    """The disk may not have space for both states, and the log no longer continues the old one."""
-    leader = Storage(SimDisk(Random(9)), Random(9), member_id=2)
-    leader.open()
-    large_snapshot(leader)
-    storage.install_from(leader)
-    large_snapshot(leader)
-    received = storage.receive_from(leader)
-    assert received is not None
-    crash(storage)
-    storage.disk.capacity_bytes += MIB - storage.disk.free_bytes()
-
-    storage.open()
-
-    assert received == storage.opened.recovered.state_applied
-
-
 def test_member_starts_after_an_interrupted_compaction_filled_the_disk(storage: Storage) -> None:
     storage.append(3)
     storage.commit_and_apply()
@@ -566,12 +549,3 @@ def test_member_starts_after_an_interrupted_compaction_filled_the_disk(storage: 
     storage.open()
 
     assert f"state-{built.number}" not in storage.disk.list("")
-
-
-def large_snapshot(storage: Storage) -> None:
-    """Append and apply more entries, then take a 2 MiB snapshot."""
-    storage.append(9)
-    storage.commit_and_apply()
-    with storage.opened.engine.write() as writer:
-        writer.put_many([(b"big", bytes(2 * MIB))])
-    storage.snapshot()

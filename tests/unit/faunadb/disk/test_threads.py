@@ -155,8 +155,6 @@ def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
     assert 400 == recovered.state_applied.index
     assert recovered.snapshot is not None
     assert 400 == recovered.snapshot.id.index
-    assert directory.swap_state(directory.build_state(recovered.snapshot.id)) is directory.state
-    directory.remove_old()
     directory.close()
     files.close()
 

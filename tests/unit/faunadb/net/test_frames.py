@@ -55,8 +55,6 @@ def test_peer_decoders_raise_only_malformed(data: bytes) -> None:
         FrameReader().feed,
         frames.decode_hello,
         frames.decode_rejection,
-        frames.decode_begin,
-        frames.decode_chunk,
     ):
         try:
             decode(data)

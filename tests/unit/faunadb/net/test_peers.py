@@ -6,7 +6,7 @@ import dataclasses
 import datetime as dt
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -14,11 +14,10 @@ from typing import Any
 import pytest
 
 from faunadb.cli.dev_ca import write_dev_ca
-from faunadb.errors import Corrupt, Malformed
-from faunadb.net import snapshot_transfer
-from faunadb.net.frames import FrameType, Hello, Rejection, RejectReason, encode_chunk, encode_frame
+from faunadb.errors import Malformed
+from faunadb.net.frames import FrameType, Hello, Rejection, RejectReason, encode_frame
 from faunadb.net.peers import PeerNetwork, PeerSettings
-from faunadb.net.snapshot_transfer import WINDOW_CHUNKS
+from faunadb.net.snapshot_transfer import WINDOW_BLOCKS, WINDOW_BYTES, Outcome
 from faunadb.net.tls import Credentials, client_context
 from faunadb.ports import Identity
 from faunadb.raft.entries import (
@@ -388,38 +387,43 @@ async def test_random_bytes_at_the_peer_port_are_harmless(folder: Path) -> None:
 
 
 class MemorySource:
-    digest = b"d" * 32
-    manifest_block = b"manifest"
+    """A snapshot of `data`. Its receiver's position is the number of bytes that it has."""
 
-    def __init__(self, data: bytes) -> None:
-        self.data = data
-        self.data_bytes = len(data)
+    offer = b"offer"
+
+    def __init__(self, data: bytes, block_bytes: int = 1000) -> None:
+        self.data, self._block_bytes = data, block_bytes
         self.offsets: list[int] = []
+        self.acknowledged = 0
 
-    async def chunk(self, offset: int) -> bytes:
-        self.offsets.append(offset)
-        return self.data[offset : offset + 1000]
+    async def blocks(self, acceptance: bytes) -> AsyncGenerator[bytes, None]:
+        for offset in range(int(acceptance), len(self.data), self._block_bytes):
+            self.offsets.append(offset)
+            yield self.data[offset : offset + self._block_bytes]
+
+    def acknowledge(self, body: bytes) -> None:
+        self.acknowledged = int(body)
 
 
 class MemorySink:
-    def __init__(self, existing: bytes = b"", *, fail_at: int | None = None) -> None:
-        self.data = bytearray(existing)
-        self.fail_at = fail_at
+    def __init__(self, *, fail_at: int | None = None) -> None:
+        self.data, self.acceptance = bytearray(), b""
+        self.fail_at, self.outcome = fail_at, Outcome.STORED
         self.errors: list[tuple[MemberId, str]] = []
 
-    async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
-        assert (1, b"d" * 32, b"manifest") == (sender, digest, manifest_block)
-        return len(self.data)
+    async def begin(self, sender: MemberId, offer: bytes) -> "MemorySink":
+        assert (1, b"offer") == (sender, offer)
+        self.acceptance = b"%d" % len(self.data)
+        return self
 
-    async def add(self, offset: int, data: memoryview) -> int:
-        if self.fail_at is not None and offset >= self.fail_at:
-            raise Malformed("the chunk does not match the manifest")
-        assert len(self.data) == offset
-        self.data += data
-        return len(self.data)
+    async def add(self, block: bytes) -> bytes:
+        if self.fail_at is not None and len(self.data) >= self.fail_at:
+            raise Malformed("the block is invalid")
+        self.data += block
+        return b"%d" % len(self.data)
 
-    async def finish(self) -> bool:
-        return True
+    async def finish(self) -> Outcome:
+        return self.outcome
 
     def interrupted(self, sender: MemberId, error: str) -> None:
         self.errors.append((sender, error))
@@ -431,7 +435,7 @@ async def test_both_sides_learn_why_a_transfer_failed(folder: Path) -> None:
     async with started(a, b):
         while not sink.errors:  # a slow machine may not connect in time
             assert not await a.network.send_snapshot(b.id, MemorySource(b"x"), errors.append)
-    assert [(a.id, "the chunk does not match the manifest")] == sink.errors
+    assert [(a.id, "the block is invalid")] == sink.errors
     assert "the connection was closed" == errors[-1]
 
 
@@ -446,18 +450,15 @@ async def test_failed_transfer_resumes_at_the_offset_of_the_receiver(folder: Pat
         assert await a.network.send_snapshot(b.id, source)
     assert data == bytes(sink.data)
     assert 3000 == source.offsets[0]
+    assert len(data) == source.acknowledged
 
 
-class CorruptSource(MemorySource):
-    async def chunk(self, offset: int) -> bytes:
-        raise Corrupt("snapshot", f"chunk {offset} does not match")
-
-
-async def test_corrupt_snapshot_fails_only_the_transfer(folder: Path) -> None:
-    """The sender keeps running, because its state is intact."""
-    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=MemorySink())
+async def test_sender_learns_that_its_snapshot_did_not_match(folder: Path) -> None:
+    sink = MemorySink()
+    sink.outcome = Outcome.MISMATCH
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b):
-        assert not await a.network.send_snapshot(b.id, CorruptSource(b"x" * 2000))
+        assert Outcome.MISMATCH is await a.network.send_snapshot(b.id, MemorySource(b"x"))
 
 
 async def test_transfer_fails_without_sink_or_known_member(folder: Path) -> None:
@@ -476,18 +477,18 @@ class BlockedSink(MemorySink):
         self.receiving, self.unblocked = asyncio.Event(), asyncio.Event()
         self.calls = 0
 
-    async def add(self, offset: int, data: memoryview) -> int:
+    async def add(self, block: bytes) -> bytes:
         self.calls += 1
         self.receiving.set()
         await self.unblocked.wait()
-        return await super().add(offset, data)
+        return await super().add(block)
 
 
 async def send_until_received(a: Host, b: Host, sink: BlockedSink) -> bool:
-    """Retry a transfer until a chunk arrives, because a slow machine may not connect in time."""
+    """Retry a transfer until a block arrives, because a slow machine may not connect in time."""
     completed = False
     while not sink.receiving.is_set():
-        completed = await a.network.send_snapshot(b.id, MemorySource(b"x" * 2000))
+        completed = bool(await a.network.send_snapshot(b.id, MemorySource(b"x" * 2000)))
     return completed
 
 
@@ -503,47 +504,21 @@ async def test_transfer_ends_when_the_receiver_is_removed(folder: Path) -> None:
         sink.unblocked.set()
 
 
-@pytest.mark.parametrize(
-    ("announced", "window"),
-    [(None, WINDOW_CHUNKS), (b"\x00", 1), (b"\x02", 2), (b"\xff", WINDOW_CHUNKS)],
-)
-async def test_one_window_of_chunks_is_sent_without_acknowledgement(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, announced: bytes | None, window: int
+@pytest.mark.parametrize(("block_bytes", "window"), [(1000, WINDOW_BLOCKS), (WINDOW_BYTES // 2, 2)])
+async def test_one_window_of_blocks_is_sent_without_acknowledgement(
+    folder: Path, block_bytes: int, window: int
 ) -> None:
-    def encode(offset: int, data: bytes = b"") -> bytes:
-        return encode_chunk(offset, announced if len(data) == 1 and announced is not None else data)
-
-    monkeypatch.setattr(snapshot_transfer, "encode_chunk", encode)
-    sink, source = BlockedSink(), MemorySource(bytes(range(256)) * 40)
+    sink, source = BlockedSink(), MemorySource(bytes(block_bytes * window + 1), block_bytes)
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
         sending = group.create_task(a.network.send_snapshot(b.id, source))
         await until(lambda: sink.calls >= window)  # the sink need not finish one to get the next
         await asyncio.sleep(0.05)
-        in_flight = source.offsets[:]
+        in_flight = len(source.offsets)
         sink.unblocked.set()
-        assert await sending
-    assert list(range(0, 1000 * window, 1000)) == in_flight
+        assert Outcome.STORED is await sending
+    assert window == in_flight
     assert source.data == bytes(sink.data)
-
-
-@pytest.mark.parametrize(("received_bytes", "later_offsets"), [(19_000, [19_000]), (0, [])])
-async def test_sender_follows_the_offset_of_the_receiver(
-    folder: Path, received_bytes: int, later_offsets: list[int]
-) -> None:
-    """Chunks that the receiver already has are skipped. If it makes no progress, the send fails."""
-
-    class FixedOffsetSink(MemorySink):
-        """A sink that already has `received_bytes`. With 0, it never makes progress."""
-
-        async def add(self, offset: int, data: memoryview) -> int:
-            return received_bytes and max(received_bytes, offset + len(data))
-
-    source = MemorySource(bytes(20_000))
-    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=FixedOffsetSink())
-    async with started(a, b):
-        assert bool(received_bytes) == await a.network.send_snapshot(b.id, source)
-    assert [*range(0, 1000 * WINDOW_CHUNKS, 1000), *later_offsets] == source.offsets
 
 
 class BlackholeProxy:

@@ -5,9 +5,8 @@ They use a simulated disk and a real event loop. "Safety rule" refers to docs/in
 
 import asyncio
 import errno
-import threading
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from random import Random
 from types import SimpleNamespace
@@ -16,9 +15,10 @@ from typing import Any
 import pytest
 
 from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb.disk.snapshots import TAKING, Snapshot
+from faunadb.disk.snapshots import TAKING
 from faunadb.disk.space import MIB, SNAPSHOT_LOG_BYTES, admit, last_reserve_bytes
+from faunadb.disk.stream.blocks import Position
+from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SealedSegment
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
@@ -28,8 +28,8 @@ from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.storage.scrubber import Scrubber
 from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
 from faunadb.store.keyspace.ports import KeyValue
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.member import Storage, describe
+from faunadb_sim.disk import SimDisk
+from support.disk.member import Storage
 
 HANG_S = 60.0
 PLENTY_BYTES = 1 << 40
@@ -62,15 +62,13 @@ class FakeLog:
 class Harness:
     """A `SnapshotManager` on one member's storage, with its callbacks recorded.
 
-    `transfer_succeeds` is the result of every transfer, or None for a manager that cannot send. If
-    `arrives` is given, each transfer waits for it.
+    `transfer_succeeds` is the result of every transfer, or None for a manager that cannot send.
     """
 
     def __init__(
         self,
         *,
         transfer_succeeds: bool | None = None,
-        arrives: asyncio.Event | None = None,
         existing_log_bytes: int = 0,  # WAL written by earlier processes
     ) -> None:
         self.disk = SimDisk(Random(1), capacity_bytes=PLENTY_BYTES)
@@ -81,15 +79,13 @@ class Harness:
             self.directory.wal._sealed.append(SealedSegment(1, 1 << 40, existing_log_bytes))
         self.log = FakeLog()
         self.swapped: list[KeyValue] = []
-        self.transfers: list[tuple[MemberId, Snapshot]] = []
+        self.transfers: list[SendSnapshot] = []
         self.events = 0
         self.fatal: list[BaseException] = []
 
-        async def transfer(to: MemberId, snapshot: Snapshot) -> bool:
-            assert to == self.manager.sending
-            self.transfers.append((to, snapshot))
-            if arrives is not None:
-                await arrives.wait()
+        async def transfer(request: SendSnapshot) -> bool:
+            assert request.to == self.manager.sending
+            self.transfers.append(request)
             return bool(transfer_succeeds)
 
         chosen: Transfer | None = transfer
@@ -137,27 +133,13 @@ class Harness:
         return await self.manager.take_now()
 
     def receive(self, count: int = 9) -> SnapshotMeta:
-        """Store a snapshot that another member took after `count` rounds of writes."""
+        """Receive the state that another member has after `count` rounds of writes."""
         other = Storage(SimDisk(Random(3)), Random(4), member_id=2)
         other.open()
         for _ in range(count):
             other.append(1)
             other.commit_and_apply()
-        other.snapshot()
-        taken = other.opened.snapshots.newest()
-        assert taken is not None
-        source = ChunkReader(other.disk, taken)
-        receiver = Receiver(
-            self.disk,
-            SimEngines(self.disk),
-            self.directory.identity,
-            self.directory.snapshots,
-            describe,
-        )
-        at = receiver.begin(source.manifest_block, source.digest)
-        while at < source.data_bytes:
-            at = receiver.add(at, source.chunk(at))
-        return receiver.finish().meta
+        return self.storage.receive_from(other)
 
     @property
     def indexes(self) -> list[int]:
@@ -335,51 +317,40 @@ def test_recent_entries_stay_in_memory() -> None:
 
 def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
     """Otherwise the receiver would need a newer snapshot after every transfer."""
-    arrived = asyncio.Event()
 
     async def run() -> None:
-        harness = Harness(transfer_succeeds=True, arrives=arrived)
-        async with running(harness):
-            assert await harness.take_snapshot()
-            results: list[bool] = []
-            harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
-            await until(lambda: harness.transfers)
-            (_, snapshot), *_ = harness.transfers
+        async with running(Harness()) as harness:
+            transfer = harness.manager.policy.outgoing.open(Position(), is_for_peer=True)
+            assert [block async for block in harness.manager.block_reader.blocks(transfer)]
             for _ in range(3):
                 harness.apply_writes()
                 assert await harness.take_snapshot()
+            harness.storage.checkpoint()
             harness.tick(may_start=True)
-            assert snapshot.id.index == max(harness.log.compactions)
-            arrived.set()
-            await until(lambda: results)
+            assert transfer.end_index == max(harness.log.compactions)
+            transfer.close()
             harness.tick(may_start=True)
-            assert snapshot.id.index < max(harness.log.compactions)
+            assert transfer.end_index < max(harness.log.compactions)
 
     asyncio.run(run())
 
 
-def test_slow_receiver_does_not_fill_the_disk() -> None:
-    """If a write has to wait, the log is compacted beyond the snapshot that is being sent."""
-    never = asyncio.Event()
+def test_writes_wait_while_they_outrun_a_transfer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("faunadb.disk.stream.outgoing.RESPONSIVE_S", HANG_S)
 
     async def run() -> None:
-        harness = Harness(transfer_succeeds=True, arrives=never)
-        async with running(harness):
-            assert await harness.take_snapshot()
-            harness.manager.send(SendSnapshot(TWO, Index(1)), lambda _: None)
-            await until(lambda: harness.transfers)
-            (_, snapshot), *_ = harness.transfers
-            for _ in range(3):
-                harness.apply_writes()
-                assert await harness.take_snapshot()
-            harness.set_free_space(SHORT_BYTES)
-            harness.tick(may_start=True)
-            assert snapshot.id.index == max(harness.log.compactions)
-            cost = WriteCost(stored=50_000)
-            assert SpaceVerdict.WAIT is harness.manager.check(cost, only_deletes=True)
-            harness.tick(may_start=True)
-            assert snapshot.id.index < max(harness.log.compactions)
-            never.set()
+        async with running(Harness()) as harness:
+            manager, cost = harness.manager, WriteCost(stored=100)
+            harness.tick(may_start=False)
+            transfer = manager.policy.outgoing.open(Position(), 2**40, is_for_peer=True)
+            async with aclosing(manager.block_reader.blocks(transfer)) as blocks:
+                await anext(blocks)
+                assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
+                transfer.sender.record([(b"k", bytes(SenderLimits().backlog_bytes))])
+                assert SpaceVerdict.WAIT is manager.check(cost, only_deletes=False)
+                assert not manager.has_room(cost)
+                await anext(blocks)
+                assert SpaceVerdict.FITS is manager.check(cost, only_deletes=False)
 
     asyncio.run(run())
 
@@ -490,8 +461,6 @@ def failing(operation: str, path: str, error: Exception) -> Callable[[int, str, 
 def test_requested_snapshot_is_sent_and_its_result_reported(
     transfer_succeeds: bool | None, expected: bool
 ) -> None:
-    """A new snapshot is taken if the newest one is before the requested index."""
-
     async def run() -> None:
         async with running(Harness(transfer_succeeds=transfer_succeeds)) as harness:
             harness.apply_writes(3)
@@ -503,9 +472,7 @@ def test_requested_snapshot_is_sent_and_its_result_reported(
             assert [expected] * 2 == results
             assert 0 == harness.manager.sending
             if transfer_succeeds is not None:
-                assert [harness.storage.applied] * 2 == [
-                    snapshot.id.index for _, snapshot in harness.transfers
-                ]
+                assert [request] * 2 == harness.transfers
 
     asyncio.run(run())
 
@@ -523,60 +490,39 @@ def test_send_fails_when_the_queue_is_full() -> None:
     asyncio.run(run())
 
 
-def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
-    """The copy can take a long time and must not delay heartbeats."""
-
+def test_state_is_swapped_after_its_checkpoint_and_the_restart_of_the_log() -> None:
     async def run() -> None:
         async with running(Harness()) as harness:
-            meta, old = harness.receive(), harness.directory.engine
-            copying, resume = threading.Event(), threading.Event()
-
-            def slow(_: int, operation: str, path: str) -> None:
-                if (operation, path) == ("pwrite", "state-2/data.mdb"):
-                    copying.set()
-                    assert resume.wait(HANG_S)
-
-            harness.disk.plan = slow
-            results: list[str] = []
-            harness.manager.install(meta, lambda: results.append("installed"))
-            (restart,) = harness.log.restarts
-            assert [] == results, "installed before the WAL recorded the restart"
-            harness.manager.restart_recorded(restart.token)
-            await until(copying.is_set)
-            for _ in range(20):  # the loop runs, and the old state serves reads
-                await asyncio.sleep(0)
-                harness.tick(may_start=True)
-                with old.read() as reader:
-                    assert reader.get(b"k000001")
-            assert [] == results
-            assert old is harness.directory.engine
-            resume.set()
-            await until(lambda: results)
-            assert ["installed"] == results
-            assert [harness.directory.state] == harness.swapped
-            with harness.directory.engine.read() as reader:
+            directory, results = harness.directory, list[str]()
+            meta, old = harness.receive(), directory.engine
+            transfer = harness.manager.policy.outgoing.open(Position(), is_for_peer=False)
+            harness.manager.install(meta, lambda: results.append("installed"), keeps_log=False)
+            await until(lambda: harness.log.restarts)
+            assert meta.id == directory.checkpoints.durable.description.applied
+            assert directory.checkpoints.durable.is_received
+            assert not await harness.take_snapshot(), "the state is about to be replaced"
+            assert ([], old) == (results, directory.engine)
+            harness.manager.end_install()
+            assert (["installed"], [directory.state]) == (results, harness.swapped)
+            assert transfer.sender.error
+            with directory.engine.read() as reader:
                 assert reader.get(b"k%06d" % meta.id.index)
             await until(lambda: "state-1" not in harness.disk.list(""))
+            assert not directory.checkpoints.durable.is_received
 
     asyncio.run(run())
 
 
-def test_requested_snapshot_is_installed_even_if_a_newer_one_arrived() -> None:
-    """No local snapshot is taken while the installation is pending."""
-
+def test_install_can_keep_the_log() -> None:
     async def run() -> None:
         async with running(Harness()) as harness:
-            first, second = harness.receive(9), harness.receive(12)
-            assert first.id.index < second.id.index
-            results: list[int] = []
-            harness.manager.install(first, lambda: results.append(first.id.index))
-            assert not await harness.take_snapshot(), "the state is about to be replaced"
-            harness.manager.restart_recorded(harness.log.restarts[0].token)
-            await until(lambda: results)
-            with harness.directory.engine.read() as reader:
-                assert reader.get(b"k%06d" % first.id.index)
-                assert reader.get(b"k%06d" % (first.id.index + 1)) is None
-            assert await harness.take_snapshot()
+            meta, marks = harness.receive(), list[bool]()
+            checkpoints = harness.directory.checkpoints
+            harness.manager.install(
+                meta, lambda: marks.append(checkpoints.durable.is_received), keeps_log=True
+            )
+            await until(lambda: "state-1" not in harness.disk.list(""))
+            assert ([False], []) == (marks, harness.log.restarts)
 
     asyncio.run(run())
 

@@ -1,124 +1,112 @@
-"""Tests of reading a snapshot for sending: read-ahead, cancellation and corruption."""
+"""Tests of the adapters between streamed snapshots and the transfer protocol."""
 
 import asyncio
-import errno
-import threading
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, closing
+from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
-from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot
-from faunadb.errors import Corrupt
-from faunadb.server.storage.snapshot_transport import READ_AHEAD_CHUNKS, OutgoingSnapshot
-from faunadb_sim.disk import SimDisk
-from support.disk.member import Storage
+from faunadb.disk.files import DirectoryFiles
+from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.stream.incoming import INCOMING
+from faunadb.net.snapshot_transfer import Outcome
+from faunadb.raft.entries import MemberId, SnapshotMeta
+from faunadb.server.process.log import Logger
+from faunadb.server.storage.snapshot_manager import SnapshotManager
+from faunadb.server.storage.snapshot_transport import IncomingSnapshots, OutgoingSnapshot
+from faunadb.server.storage.transfer_log import TransferLog
+from support.disk.member import StoredMember
+from support.disk.streams import pairs_of, write_metadata
+
+pytestmark = pytest.mark.anyio
 
 
-def storage_with_snapshot() -> tuple[Storage, Snapshot]:
-    """Return a member that has applied three entries, and its only snapshot."""
-    storage = Storage(SimDisk(Random(1)), Random(2))
-    storage.open()
-    storage.append(3)
-    storage.apply(3)
-    storage.snapshot()
-    (snapshot,) = storage.opened.snapshots.all()
-    return storage, snapshot
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
 
 
-async def read(storage: Storage, snapshot: Snapshot) -> bytes:
-    with ThreadPoolExecutor(1) as threads:
-        source = OutgoingSnapshot(storage.disk, snapshot, threads, storage.opened.snapshots)
-        return b"".join([chunk async for chunk in source.chunks(0)])
+class Side:
+    """A member on real files, whose log records a restart at once."""
+
+    def __init__(self, path: Path, *, wants_snapshot: bool = True) -> None:
+        self.storage = StoredMember(DirectoryFiles(path), LmdbEngines(path), Random(1))
+        self.directory, self._wants_snapshot = self.storage.open(), wants_snapshot
+        self.manager: SnapshotManager = SnapshotManager(
+            self.directory,
+            self.storage.files,
+            Mock(submit=lambda _: self.manager.end_install()),
+            transfer=None,
+            swapped=lambda _: None,
+            verify_hash=lambda _start, _end: True,
+            act=lambda event: event(),
+            on_fatal=lambda error: pytest.fail(str(error)),
+        )
+        log = TransferLog(Logger("json", "m"))
+        self.sink = IncomingSnapshots(self.directory, self.manager, log, self._on_received)
+
+    def _on_received(self, _: MemberId, meta: SnapshotMeta) -> bool:
+        if self._wants_snapshot:
+            self.manager.install(meta, lambda: None, keeps_log=False)
+        return self._wants_snapshot
+
+    def write_large_values(self, count: int) -> None:
+        self.storage.append(1)
+        self.storage.commit_and_apply()
+        with self.directory.state.write() as writer:
+            value = self.storage.rng.randbytes(100_000)
+            writer.put_many((b"d%03d" % number, value) for number in range(count))
+            write_metadata(writer, (1, self.storage.applied))
 
 
-def flip_bit(storage: Storage, snapshot: Snapshot) -> None:
-    storage.disk.flip_bit(snapshot.data_path, 9)
+@asynccontextmanager
+async def running(*sides: Side) -> AsyncIterator[None]:
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(side.manager.run()) for side in sides]
+        yield
+        for task in tasks:
+            task.cancel()
 
 
-def fail_reads(storage: Storage, snapshot: Snapshot) -> None:
-    def plan(_: int, operation: str, path: str) -> None:
-        if (operation, path) == ("pread", snapshot.data_path):
-            raise OSError(errno.EIO, "unreadable sector")
-
-    storage.disk.plan = plan
-
-
-@pytest.mark.parametrize("damage", [flip_bit, fail_reads], ids=["flipped bit", "read error"])
-def test_snapshot_found_corrupt_while_sending_is_discarded(damage: object) -> None:
-    """No data is sent, and a new snapshot can be taken at the same index."""
-    assert callable(damage)
-    storage, snapshot = storage_with_snapshot()
-    damage(storage, snapshot)
-
-    with pytest.raises(Corrupt, match="chunk 0"):
-        asyncio.run(read(storage, snapshot))
-
-    assert () == storage.opened.snapshots.all()
-    storage.disk.plan = None
-    storage.snapshot()
-    (retaken,) = storage.opened.snapshots.all()
-    assert snapshot.id == retaken.id
-    assert retaken.manifest.data_bytes == len(asyncio.run(read(storage, retaken)))
+async def transfer(leader: Side, follower: Side, blocks_max: int = -1) -> Outcome | None:
+    """Run one connection, which breaks after `blocks_max` blocks."""
+    with closing(OutgoingSnapshot(leader.manager, leader.directory.offer(0), 1)) as source:
+        writer = await follower.sink.begin(MemberId(1), source.offer)
+        async with aclosing(source.blocks(writer.acceptance)) as blocks:
+            async for block in blocks:
+                if not blocks_max:
+                    return None
+                source.acknowledge(await writer.add(block))
+                blocks_max -= 1
+        return await writer.finish()
 
 
-def test_cancelled_read_does_not_discard_the_snapshot() -> None:
-    """The receiver disconnects while a chunk is being read."""
-    storage, snapshot = storage_with_snapshot()
-    read_started, resume = threading.Event(), threading.Event()
+async def test_interrupted_transfer_installs_the_latest_state(tmp_path: Path) -> None:
+    leader, follower = Side(tmp_path / "leader"), Side(tmp_path / "follower")
+    leader.write_large_values(12)
+    async with running(leader, follower):
+        assert await transfer(leader, follower, 2) is None
+        leader.write_large_values(4)
+        assert Outcome.STORED is await transfer(leader, follower)
 
-    def plan(_: int, operation: str, path: str) -> None:
-        if (operation, path) == ("pread", snapshot.data_path):
-            read_started.set()
-            resume.wait()
-
-    storage.disk.plan = plan
-
-    async def cancel_read() -> None:
-        with ThreadPoolExecutor(1) as threads:
-            snapshots = storage.opened.snapshots
-            source = OutgoingSnapshot(storage.disk, snapshot, threads, snapshots)
-            reading = asyncio.create_task(source.chunk(0))
-            await asyncio.to_thread(read_started.wait)
-            reading.cancel()
-            source.close()
-            resume.set()
-
-    asyncio.run(cancel_read())
-    assert (snapshot,) == storage.opened.snapshots.all()
+    assert pairs_of(leader.directory.state) == pairs_of(follower.directory.state)
+    assert 1 == len(leader.directory.state.senders)
 
 
-@pytest.mark.parametrize(
-    ("numbers", "reads"), [([0], 1 + READ_AHEAD_CHUNKS), (range(7), 7), ([6, 5], 3)]
-)
-def test_chunks_are_read_ahead(numbers: list[int], reads: int) -> None:
-    """Sequential requests read each chunk once, and nothing is read beyond the end."""
-    storage, _ = storage_with_snapshot()
-    storage.append(1)
-    storage.apply(4)
-    with storage.opened.engine.write() as writer:
-        writer.put_many([(b"big", Random(1).randbytes(6 * CHUNK_BYTES))])
-    storage.snapshot()
-    snapshot = storage.opened.snapshots.all()[-1]
-    file = storage.disk.open(snapshot.data_path)
-    expected = [file.pread(CHUNK_BYTES, number * CHUNK_BYTES) for number in numbers]
-    operations: list[str] = []
-    storage.disk.plan = lambda _number, operation, _path: operations.append(operation)
+@pytest.mark.parametrize("outcome", Outcome)
+async def test_snapshot_that_is_wrong_or_not_needed_is_deleted(
+    tmp_path: Path, outcome: Outcome
+) -> None:
+    leader, follower = Side(tmp_path / "leader"), Side(tmp_path / "follower", wants_snapshot=False)
+    leader.write_large_values(1)
+    if outcome is Outcome.MISMATCH:
+        with leader.directory.state.write() as writer:
+            writer.delete_many([b"d000"])
+    async with running(leader, follower):
+        assert outcome is await transfer(leader, follower)
 
-    async def read_chunks() -> list[bytes]:
-        with ThreadPoolExecutor(1) as threads:
-            source = OutgoingSnapshot(storage.disk, snapshot, threads, storage.opened.snapshots)
-            return [await source.chunk(number * CHUNK_BYTES) for number in numbers]
-
-    assert expected == asyncio.run(read_chunks())
-    assert reads == operations.count("pread")
-
-
-def test_discarding_a_snapshot_twice_is_harmless() -> None:
-    """A backup and a new member can both detect the corruption at the same time."""
-    storage, snapshot = storage_with_snapshot()
-
-    for _ in range(2):
-        storage.opened.snapshots.discard(snapshot)
-
-    assert () == storage.opened.snapshots.all()
+    assert INCOMING not in follower.storage.files.list("")
+    assert {} == pairs_of(follower.directory.state)

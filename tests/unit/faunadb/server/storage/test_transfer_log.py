@@ -12,7 +12,7 @@ from faunadb.server.storage.transfer_log import FAILURE_INTERVAL_S, TransferLog
 def test_repeated_failures_are_counted_for_each_peer(capsys: pytest.CaptureFixture[str]) -> None:
     now_s = 0.0
     log = TransferLog(Logger("json", "m"), lambda: now_s)
-    two, three = log.start(MemberId(2), None), log.start(MemberId(3), None)
+    two, three = log.start(MemberId(2)), log.start(MemberId(3))
     for step in (two, two, three, two):
         log.failed("snapshot_send_failed", step, "full")
     now_s = FAILURE_INTERVAL_S
