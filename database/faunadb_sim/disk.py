@@ -517,6 +517,9 @@ class SimEngine:
     def read(self) -> SimReader:
         return SimReader(self)
 
+    def read_in_bulk(self) -> SimReader:
+        return SimReader(self)
+
     def write(self) -> SimWriter:
         return SimWriter(self)
 

@@ -40,6 +40,7 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
+from faunadb.disk.lmdb_pages import PageScan
 from faunadb.disk.ports import (
     DATA_NAME,
     PACE_BYTES,
@@ -109,9 +110,13 @@ class LmdbEngine:
             raise _as_oserror(error) from error
         # Linux reports a write error to the descriptors that were open when it happened.
         self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
+        os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
 
     def read(self) -> "LmdbReader":
         return LmdbReader(self._env)
+
+    def read_in_bulk(self) -> "LmdbBulkReader":
+        return LmdbBulkReader(self._env, self._file)
 
     def write(self) -> "LmdbWriter":
         return LmdbWriter(self, self._env)
@@ -280,6 +285,41 @@ class LmdbReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         scan = _scan_backward if reverse else _scan_forward
         return scan(self._txn, start, _AFTER_ALL_KEYS if end is None else end)
+
+
+class LmdbBulkReader(LmdbReader):
+    """A reader whose scans to the end of the state do not fill the page cache.
+
+    Such a scan verifies the checksums and the order of its pairs, but not that none is missing.
+    """
+
+    __slots__ = ("_file", "_pages")
+
+    def __init__(self, env: Any, file: DirectoryFile) -> None:
+        super().__init__(env)
+        self._file = file
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        self._pages = PageScan(self._file.fd, self._env.stat()["psize"], self._txn.id())
+        return self
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        if end is not None or reverse:
+            return super().scan(start, end, reverse=reverse)
+        return _verified_pairs(self._pages.pairs(start))
+
+
+def _verified_pairs(stored_pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    last = b""
+    for key, stored in stored_pairs:
+        value = _verified_value(key, stored)
+        if key <= last:
+            raise _misplaced(key)
+        yield key, value
+        last = key
 
 
 class LmdbWriter(LmdbReader):

@@ -9,6 +9,7 @@ been reverted to a checkpoint (`checkpoint.py`).
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 import msgspec
@@ -69,6 +70,13 @@ class CopyAborted(Exception):
 
 class Engine(KeyValue, Protocol):
     """An open state database."""
+
+    def read_in_bulk(self) -> AbstractContextManager[Reader]:
+        """Return a reader for a copy of the whole state, which spares the pages that queries need.
+
+        Enter it on the thread that commits. Only the state hash proves that it has missed no pair.
+        """
+        ...
 
     def data_bytes(self) -> int:
         """Return the size of the data, including free pages."""

@@ -18,9 +18,10 @@ from itertools import islice
 
 import msgspec
 
+from faunadb.disk.live_state import LiveState
 from faunadb.disk.stream.blocks import Block, Position
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
 
 KEY_OVERHEAD_BYTES = 100  # the memory of a recorded key, and the work for a pair of any size
@@ -129,7 +130,7 @@ class Sender:
     is the reason why the transfer was aborted, or empty.
     """
 
-    def __init__(self, state: KeyValue, transfer: bytes, limits: SenderLimits) -> None:
+    def __init__(self, state: LiveState, transfer: bytes, limits: SenderLimits) -> None:
         self.state, self.transfer, self._limits = state, transfer, limits
         self._resumption = 0
         self._sent = deque([_Sent(Position(), b"", {})])  # from the last durable block on
@@ -210,7 +211,7 @@ class Sender:
         for key in taken:
             self.backlog_bytes -= self._changed.pop(key)
         self._reading = BlockRead(
-            self.state.read(),
+            self.state.engine.read_in_bulk(),
             position,
             limits,
             after=last.position,

@@ -1,0 +1,131 @@
+"""A scan of an LMDB tree that reads its pages from the file, and leaves the page cache as it was.
+
+A scan through LMDB's mapping keeps every page that it reads in memory. If the state is larger than
+memory, that evicts the pages that queries need and blocks the event loop on disk reads. In
+measurements, it caused a leader election every two seconds. This scan drops each page that it had
+to read from the disk. It also releases the GIL once for each page, and not for each pair.
+
+The layout is that of LMDB 0.9 on a 64-bit little-endian machine (`MDB_page`, `MDB_node` and
+`MDB_meta` in its source).
+
+Invariants: a read transaction on the scanned version stays open, so no page of it is overwritten.
+"""
+
+import os
+import struct
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+
+from faunadb.errors import Corrupt
+
+BATCH_BYTES = 64 * 1024  # requested from the disk at once
+VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
+DEPTH_MAX = 32
+_PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets
+_NODE = struct.Struct("<IHH")  # value size or low page number, flags or high page number, key size
+_META = struct.Struct("<128xQ8xQ")  # root page, transaction
+_BRANCH, _LEAF, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 1, 2**64 - 1
+
+_Extent = tuple[int, int]  # offset and length
+
+
+class PageScan:
+    """The version of the file `fd` that `transaction` committed.
+
+    Create it before the second commit after that one, which overwrites its meta page.
+    """
+
+    def __init__(self, fd: int, page_bytes: int, transaction: int) -> None:
+        self._fd, self._page_bytes = fd, page_bytes
+        meta = os.pread(fd, _META.size, transaction % 2 * page_bytes)
+        self._root, found = _META.unpack(meta.ljust(_META.size, b"\xff"))
+        if found != transaction:
+            raise Corrupt("state", f"the meta page is of transaction {found}, not {transaction}")
+
+    def pairs(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the stored pairs from `start` on. The caller must verify their checksums and order.
+
+        Raises `Corrupt` or OSError.
+        """
+        try:
+            yield from self._walk([] if self._root == _NO_PAGE else [self._root], start, DEPTH_MAX)
+        except (struct.error, OverflowError) as error:
+            raise Corrupt("state", f"a page of the LMDB database is corrupt: {error}") from error
+
+    def _walk(self, numbers: list[int], start: bytes, depth: int) -> Iterator[tuple[bytes, bytes]]:
+        extents = [(number * self._page_bytes, self._page_bytes) for number in numbers]
+        for number, page in zip(numbers, self._read(extents), strict=True):
+            found, flags, end = _PAGE.unpack_from(page)
+            if found != number or flags not in {_BRANCH, _LEAF} or end <= _PAGE.size or not depth:
+                raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
+            offsets = struct.unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size)
+            if flags == _LEAF:
+                yield from self._leaf_pairs(page, offsets, start)
+            else:
+                yield from self._walk(_children(page, offsets, start), start, depth - 1)
+
+    def _leaf_pairs(
+        self, page: bytes, offsets: Sequence[int], start: bytes
+    ) -> Iterator[tuple[bytes, bytes]]:
+        pairs: list[tuple[bytes, bytes | None]] = []
+        extents: list[_Extent] = []
+        for offset in offsets:
+            size, flags, key_bytes = _NODE.unpack_from(page, offset)
+            at = offset + _NODE.size + key_bytes
+            key = page[at - key_bytes : at]
+            if key < start:
+                continue
+            if flags == _IN_OVERFLOW_PAGES:
+                number = int.from_bytes(page[at : at + 8], "little")
+                extents.append((number * self._page_bytes + _PAGE.size, min(size, VALUE_BYTES_MAX)))
+                pairs.append((key, None))
+            else:
+                pairs.append((key, page[at : at + size]))
+        large_values = self._read(extents)
+        for key, value in pairs:
+            yield key, next(large_values) if value is None else value
+
+    def _read(self, extents: list[_Extent]) -> Iterator[bytes]:
+        """Yield the contents of each extent, and read only one batch ahead."""
+        first = size = 0
+        for last, (_, length) in enumerate(extents, 1):
+            size += length
+            if size >= BATCH_BYTES or last == len(extents):
+                yield from self._read_batch(extents[first:last])
+                first, size = last, 0
+
+    def _read_batch(self, extents: list[_Extent]) -> list[bytes]:
+        contents = [self._read_cached(*extent) for extent in extents]
+        missing = [extent for extent, data in zip(extents, contents, strict=True) if data is None]
+        for offset, length in missing:
+            os.posix_fadvise(self._fd, offset, length, os.POSIX_FADV_WILLNEED)
+        read = [
+            os.pread(self._fd, length, offset) if data is None else data
+            for (offset, length), data in zip(extents, contents, strict=True)
+        ]
+        for offset, length in missing:  # the kernel drops whole pages, unless they are mapped
+            before = offset % self._page_bytes
+            length_in_pages = -(-(before + length) // self._page_bytes) * self._page_bytes
+            os.posix_fadvise(self._fd, offset - before, length_in_pages, os.POSIX_FADV_DONTNEED)
+        return read
+
+    def _read_cached(self, offset: int, length: int) -> bytes | None:
+        """Return an extent, or None if it is not in memory or the file system cannot tell."""
+        if offset + length >= 2**63:
+            raise Corrupt("state", f"the LMDB database refers to the impossible offset {offset}")
+        buffer = bytearray(length)
+        try:
+            count = os.preadv(self._fd, [buffer], offset, os.RWF_NOWAIT)
+        except OSError:
+            return None
+        return bytes(buffer) if count == length else None
+
+
+def _children(page: bytes, offsets: Sequence[int], start: bytes) -> list[int]:
+    """Return the pages below a branch that can hold keys from `start` on."""
+    numbers, lowest_keys = [], []
+    for offset in offsets:
+        low, high, key_bytes = _NODE.unpack_from(page, offset)
+        numbers.append(low | high << 32)
+        lowest_keys.append(page[offset + _NODE.size : offset + _NODE.size + key_bytes])
+    return numbers[bisect_right(lowest_keys, start, lo=1) - 1 :]  # the first key is not stored

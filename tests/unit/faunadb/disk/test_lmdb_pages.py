@@ -1,0 +1,91 @@
+"""Tests of the scan that reads LMDB's pages from the file, against LMDB's own cursor."""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from itertools import islice
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.ports import DATA_NAME
+from faunadb.errors import Corrupt
+from support.disk.streams import pairs_of
+
+PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+@pytest.fixture
+def engine(tmp_path: Path) -> Iterator[LmdbEngine]:
+    with closing(LmdbEngine(tmp_path, "state")) as engine:
+        yield engine
+
+
+def change(engine: LmdbEngine, rng: Random, count: int) -> None:
+    """Add `count` pairs of all sizes, and delete a tenth of the others."""
+    sizes = (0, 10, 100, 100, 2000, 2030, 4076, 4077, 9000)
+    with engine.write() as writer:
+        writer.delete_many([key for key, _ in writer.scan(b"", None) if rng.random() < 0.1])
+        writer.put_many(
+            (rng.randbytes(rng.choice((1, 8, 511, 511))), rng.randbytes(rng.choice(sizes)))
+            for _ in range(count)
+        )
+
+
+def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngine) -> None:
+    rng = Random(1)
+    for count in (1, 5, 100, 600, 0):
+        expected = list(pairs_of(engine).items())
+        with engine.read_in_bulk() as reader:
+            for _ in range(3):
+                change(engine, rng, count // 3 + 1)
+            assert expected == list(reader.scan(b"", None))
+            for number, (key, _) in list(enumerate(expected))[::3]:
+                assert expected[number] == next(reader.scan(key, None))
+                following = list(islice(reader.scan(key + b"\0", None), 2))
+                assert expected[number + 1 : number + 3] == following
+    assert engine.stats()["depth"] >= 3
+
+
+def test_damaged_page_yields_no_wrong_pair(engine: LmdbEngine, tmp_path: Path) -> None:
+    rng = Random(1)
+    change(engine, rng, 30)
+    expected = pairs_of(engine).items()
+    with (tmp_path / "state" / DATA_NAME).open("r+b", buffering=0) as file:
+        fd = file.fileno()
+        for _ in range(1500):
+            page = rng.randrange(2, engine.data_bytes() // PAGE_BYTES)
+            at = page * PAGE_BYTES + rng.choice((rng.randrange(32), rng.randrange(PAGE_BYTES)))
+            byte = os.pread(fd, 1, at) or b"\0"
+            os.pwrite(fd, bytes([byte[0] ^ 1 << rng.randrange(8)]), at)
+            with suppress(Corrupt), engine.read_in_bulk() as reader:
+                assert all(pair in expected for pair in reader.scan(b"", None))
+            os.pwrite(fd, byte, at)
+
+
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_scan_drops_only_the_pages_that_were_not_in_memory(
+    engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch, is_cached: bool
+) -> None:
+    change(engine, Random(1), 100)
+    dropped: list[int] = []
+
+    def read_cached(fd: int, buffers: list[bytearray], offset: int, _: int) -> int:
+        if not is_cached:
+            raise BlockingIOError
+        buffers[0][:] = os.pread(fd, len(buffers[0]), offset)
+        return len(buffers[0])
+
+    def advise(_: int, offset: int, length: int, advice: int) -> None:
+        if advice == os.POSIX_FADV_DONTNEED:
+            dropped.extend(range(offset, offset + length, PAGE_BYTES))
+
+    monkeypatch.setattr(os, "preadv", read_cached)
+    monkeypatch.setattr(os, "posix_fadvise", advise)
+    with engine.read_in_bulk() as reader:
+        assert pairs_of(engine) == dict(reader.scan(b"", None))
+
+    assert (0 if is_cached else engine.stats()["pages"]) == len(set(dropped))
+    assert not any(offset % PAGE_BYTES for offset in dropped)
