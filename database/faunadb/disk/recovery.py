@@ -137,14 +137,17 @@ def _snapshot_meta(state: Description) -> SnapshotMeta | None:
 
 
 def _remove_temporary_files(files: Files) -> None:
-    """Remove unfinished files. A partly received snapshot is kept unless disk space is low."""
+    """Remove unfinished files. A partly received state is kept unless disk space is low.
+
+    It is also removed after a fatal signal, which a damaged page in it may have caused.
+    """
     present = files.list(DIRECTORY)
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
     if TAKING in files.list(""):
         files.remove(TAKING)
-    if files.free_bytes() < last_reserve_bytes(files.total_bytes()):
+    if has_crashed(files) or files.free_bytes() < last_reserve_bytes(files.total_bytes()):
         remove_incoming(files)
 
 

@@ -99,6 +99,8 @@ class AdminService(MemberAdmin):
         running = self._context.running
         if running is None:
             raise AdminError("waiting", "the data directory is empty; there is no snapshot")
+        if not running.node.member.core.storage.has_state:
+            raise AdminError("unavailable", "this member has no state; use another member")
         if fresh:
             await self.catch_up()
         snapshots, identity = running.snapshots, running.directory.identity

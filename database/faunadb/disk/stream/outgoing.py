@@ -12,7 +12,7 @@ from faunadb.disk.stream.sender import BlockRead, Sender, SenderLimits, StreamAb
 from faunadb.store.replicated.metadata import read_metadata
 
 SENDERS_MAX = 3  # one for a peer, and the others for backups
-RESUMABLE_S = 120.0  # how long a sender waits for its receiver to return
+RESUMABLE_S = 120.0  # how long a sender waits for its receiver to take a block or to return
 RESUMABLE_AFTER_END_S = 10.0  # the same after the last block
 RESPONSIVE_S = 2.0  # writes do not wait for a receiver that has taken no block for this long
 INDEX_WAIT_S = 60.0  # how long a transfer waits for the state to reach the receiver's index
@@ -106,10 +106,11 @@ class OutgoingTransfers:
         return transfer
 
     def expire(self) -> None:
-        """Forget the senders that have failed, or whose receiver has not returned."""
+        """Forget the senders that have failed, or whose receiver has stalled or not returned."""
         for each in list(self._transfers.values()):
-            limit_s = RESUMABLE_S if each.end_index is None else RESUMABLE_AFTER_END_S
-            if each.sender.error or (not each.is_open and each.idle_s > limit_s):
+            has_ended = each.end_index is not None and not each.is_open
+            limit_s = RESUMABLE_AFTER_END_S if has_ended else RESUMABLE_S
+            if each.sender.error or each.idle_s > limit_s:
                 self._remove(each.sender)
 
     def _add_sender(self) -> Sender:
@@ -121,5 +122,6 @@ class OutgoingTransfers:
         return sender
 
     def _remove(self, sender: Sender) -> None:
+        sender.abort("the receiver has taken no block for too long")
         del self._transfers[sender.transfer]
         self._state.senders.remove(sender)

@@ -73,6 +73,16 @@ def test_backups_leave_a_sender_for_a_peer() -> None:
     assert SENDERS_MAX == len(member.history.state.senders)
 
 
+def test_stalled_download_gives_up_its_place() -> None:
+    member = Member()
+    stalled = [member.open(is_for_peer=False) for _ in range(SENDERS_MAX - 1)]
+    member.now_s += RESUMABLE_S + 1
+
+    assert next_block(member.open(is_for_peer=False))
+    with pytest.raises(StreamAborted):
+        stalled[0].begin_block()
+
+
 def test_writes_wait_only_for_a_receiver_that_responds() -> None:
     member = Member()
     transfer = member.open()
