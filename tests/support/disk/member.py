@@ -208,7 +208,7 @@ class StoredMember:
         if through <= self.applied:
             return
         at = next(i for i in self.reported.ids if i.index == through)
-        with self.opened.state.write() as writer:
+        with self.opened.engine.write() as writer:
             writer.put_many(
                 [(b"k%06d" % i, b"%d" % i) for i in range(self.applied + 1, through + 1)]
             )

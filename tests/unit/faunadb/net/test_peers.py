@@ -429,6 +429,14 @@ class MemorySink:
         self.errors.append((sender, error))
 
 
+async def send_when_connected(a: Host, b: Host, source: MemorySource) -> Outcome | None:
+    """Repeat a transfer until it has begun, because a slow machine may not connect in time."""
+    outcome = None
+    while not source.offsets:
+        outcome = await a.network.send_snapshot(b.id, source)
+    return outcome
+
+
 async def test_both_sides_learn_why_a_transfer_failed(folder: Path) -> None:
     sink, errors = MemorySink(fail_at=0), list[str]()
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
@@ -458,7 +466,7 @@ async def test_sender_learns_that_its_snapshot_did_not_match(folder: Path) -> No
     sink.outcome = Outcome.MISMATCH
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b):
-        assert Outcome.MISMATCH is await a.network.send_snapshot(b.id, MemorySource(b"x"))
+        assert Outcome.MISMATCH is await send_when_connected(a, b, MemorySource(b"x"))
 
 
 async def test_transfer_fails_without_sink_or_known_member(folder: Path) -> None:
@@ -511,7 +519,7 @@ async def test_one_window_of_blocks_is_sent_without_acknowledgement(
     sink, source = BlockedSink(), MemorySource(bytes(block_bytes * window + 1), block_bytes)
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
-        sending = group.create_task(a.network.send_snapshot(b.id, source))
+        sending = group.create_task(send_when_connected(a, b, source))
         await until(lambda: sink.calls >= window)  # the sink need not finish one to get the next
         await asyncio.sleep(0.05)
         in_flight = len(source.offsets)

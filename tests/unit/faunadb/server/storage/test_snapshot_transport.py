@@ -54,8 +54,9 @@ class Side:
         return self._wants_snapshot
 
     def write_large_values(self, count: int) -> None:
-        self.storage.append(1)
-        self.storage.commit_and_apply()
+        if not self.storage.applied:
+            self.storage.append(1)
+            self.storage.commit_and_apply()
         with self.directory.state.write() as writer:
             value = self.storage.rng.randbytes(100_000)
             writer.put_many((b"d%03d" % number, value) for number in range(count))
