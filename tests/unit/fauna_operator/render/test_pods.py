@@ -10,7 +10,7 @@ from fauna_operator.render.network import disruption_budget
 from support.k8s.rendered_pods import pods
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "dee786e06b5b"
+GOLDEN = "b5c573df1236"
 
 
 def desired(**spec: Any) -> Desired:
