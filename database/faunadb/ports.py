@@ -185,6 +185,9 @@ class Recovered(msgspec.Struct, frozen=True):
     entries: tuple[Entry, ...]  # the retained log; the oldest entries may lack their payloads
     joined: bool  # an append or a snapshot has been accepted and fsynced (safety rule 23)
     state_applied: EntryId  # the last entry that the storage engine had applied when it was opened
+    has_state: bool = (
+        True  # if False, `snapshot` and `state_applied` describe the state that was lost
+    )
 
 
 class Clock(Protocol):

@@ -162,6 +162,7 @@ class Process:
             recovered.entries,
             applied=recovered.state_applied.index,
             joined=recovered.joined,
+            has_state=recovered.has_state,
         )
         nonce = directory.identity.nonce
         self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)

@@ -42,8 +42,8 @@ def inspect_directory(data_dir: Path) -> dict[str, Any]:
 def summarize_directory(data_dir: Path) -> dict[str, Any]:
     """Return a description that fits into a container's termination message.
 
-    `state` is "member" only if the directory has an intact log to recover from. Otherwise it is
-    "empty" or "corrupt". Raises `UnsupportedFormat`, `DirectoryInUse` or OSError.
+    `state` is "member" only if the directory has an intact log and a state to recover from.
+    Otherwise it is "empty" or "corrupt". Raises `UnsupportedFormat`, `DirectoryInUse` or OSError.
     """
     try:
         found = inspect_directory(data_dir)
@@ -55,7 +55,7 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
         return {"state": "empty"}
     keys = ("cluster_id", "member_id", "incarnation", "incarnation_salt")
     identity, log = {key: found[key] for key in keys}, found["log"]
-    if "corrupt" in log:
+    if "corrupt" in log or _lacks_state(found["checkpoint"]):
         return {"state": "corrupt", **identity}
     return {
         "state": "member" if log["last"]["index"] else "empty",
@@ -64,6 +64,10 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
         "last_index": log["last"]["index"],
         "highest_member_id": (found["configuration"] or {}).get("highest_member_id", 0),
     }
+
+
+def _lacks_state(checkpoint: dict[str, Any]) -> bool:
+    return bool(checkpoint["damaged"] or (checkpoint["index"] and not checkpoint["state"]))
 
 
 def _describe(files: Files, identity: Identity) -> dict[str, Any]:
@@ -129,6 +133,7 @@ def _describe_checkpoint(checkpoint: Checkpoint) -> dict[str, Any]:
         "term": checkpoint.description.applied.term,
         "index": checkpoint.description.applied.index,
         "bytes": checkpoint.image.data_bytes,
+        "damaged": checkpoint.is_damaged,
         "clean_shutdown": checkpoint.log_end is not None,
     }
 

@@ -53,6 +53,8 @@ class Checkpoint(msgspec.Struct, frozen=True):
     is_received: bool = False  # the log may not have been restarted after the applied entry yet
     log_end: WalPosition | None = None  # set by a clean shutdown
     archived: int | None = None  # the last index in the log archive, if an archiver reports it
+    is_suspect: bool = False  # damage was found, and no scrub has completed since
+    is_damaged: bool = False  # the state is not used, and is kept only until it has been replaced
 
 
 def read_checkpoint(files: Files) -> Checkpoint:
@@ -80,6 +82,9 @@ class Checkpointer:
 
     The constructor takes the first one, and blocks. So do all later ones until `run` is replaced.
     All methods must be called on the thread that commits.
+
+    `lost` is None unless the member has no state. `state` is then an empty placeholder, and every
+    checkpoint repeats `lost`, which describes the state that the member had.
     """
 
     def __init__(
@@ -91,14 +96,17 @@ class Checkpointer:
         due_bytes: int,
         is_received: bool = False,
         archived: int | None = None,
+        is_suspect: bool = False,
+        lost: Checkpoint | None = None,
     ) -> None:
         self._files, self._state, self._describe = files, state, describe
         self._due_bytes = due_bytes
         self.run: Runner = _run_now
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
-        self.archived = archived  # likewise
+        self.archived, self.is_suspect = archived, is_suspect  # likewise
+        self.lost = lost
         self._received: LiveState | None = None  # it is about to replace `state`
-        self.durable = Checkpoint()
+        self.durable = lost or Checkpoint()
         self._durable_page_bytes = 0  # the state's `page_bytes` at the durable checkpoint
         self._pins: list[Pin] = []  # of the durable checkpoint and the running one
         self._is_running = False
@@ -127,12 +135,19 @@ class Checkpointer:
         neither state may be written.
         """
         self._received, self.is_received = received, not keeps_log
+        self.is_suspect = False
         self.request(done)
 
     def end_install(self) -> None:
         """Record that the log continues the received state, which has replaced the old one."""
-        self._received, self.is_received = None, False
+        self._received, self.is_received, self.lost = None, False, None
         self.request()  # the mark would hide a later loss of the log
+
+    def clear_suspicion(self) -> None:
+        """Record that a scrub has verified the whole state."""
+        if self.is_suspect:
+            self.is_suspect = False
+            self.request()
 
     def take_last(self, log_end: WalPosition) -> None:
         """Take the checkpoint of a clean shutdown. The checkpoint thread must have stopped."""
@@ -167,13 +182,17 @@ class Checkpointer:
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())
-        return Checkpoint(
-            state.number, pin.image, description, self.is_received, log_end, self.archived
+        current = Checkpoint(state.number, pin.image, description, is_suspect=self.is_suspect)
+        return msgspec.structs.replace(
+            current if self._received or not self.lost else self.lost,
+            is_received=self.is_received,
+            log_end=log_end,
+            archived=self.archived,
         )
 
     def _store(self, engine: Engine, checkpoint: Checkpoint) -> None:
         engine.force_sync()
-        if checkpoint.state != self.durable.state:
+        if checkpoint.state not in {0, self.durable.state}:
             self._files.fsync_directory(state_path(checkpoint.state))
             self._files.fsync_directory("")
         write_checkpoint(self._files, checkpoint)

@@ -3,8 +3,8 @@
 LMDB memory-maps its file, so a corrupt page raises a signal rather than an exception: SIGBUS beyond
 a truncated end, SIGABRT from an assertion, or SIGSEGV. Without a record, the member would crash
 again after every restart. `faulthandler` writes a traceback to CRASHED on these signals. If
-recovery finds the file non-empty, it rebuilds the state. The durability of the log does not depend
-on this file.
+recovery finds the file non-empty, it verifies the whole checkpoint. The durability of the log does
+not depend on this file.
 
 Note: SIGKILL and power loss leave CRASHED empty. This is intended, because they are no evidence of
 corruption.
@@ -51,5 +51,5 @@ def has_crashed(files: Files) -> bool:
 
 
 def clear_crash_marker(files: Files) -> None:
-    """Empty the marker. Call this only after the suspect state has been replaced."""
+    """Empty the marker. Call this only after a checkpoint has recorded the suspicion."""
     write_synced(files, CRASHED, b"")

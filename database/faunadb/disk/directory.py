@@ -79,6 +79,11 @@ class DataDirectory:
         return self.state.engine
 
     @property
+    def has_state(self) -> bool:
+        """False while `state` is an empty placeholder for a damaged or deleted state."""
+        return self.checkpoints.lost is None
+
+    @property
     def snapshot_index_min(self) -> Index:
         """The lowest index at which a received snapshot may end. The log continues from there."""
         return self.checkpoints.durable.description.applied.index

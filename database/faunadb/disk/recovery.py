@@ -3,7 +3,8 @@
 1. Read the WAL (`wal/scan.py`), the checkpoint and the snapshot manifests.
 2. Raise `Corrupt` if there is evidence that durable data is missing.
 3. Return the state to its checkpoint. If it is damaged, or the log does not continue it, rebuild it
-   by copying the newest snapshot that verifies.
+   by copying the newest snapshot that verifies. If there is none, continue without a state, which
+   the leader replaces (safety rule 35).
 4. Take a checkpoint. The last process may have replaced CHECKPOINT without syncing the directory,
    and a power loss would then bring back an earlier checkpoint, which has no pin.
 5. Start a new incarnation if IDENTITY has a later one than the log.
@@ -35,6 +36,7 @@ from faunadb.disk.snapshots import (
     copy_verified,
     is_snapshot_name,
     list_snapshots,
+    verified_chunks,
 )
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
@@ -44,7 +46,16 @@ from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
-from faunadb.raft.entries import EntryId, HardState, Index, MemberId, SnapshotMeta, Term
+from faunadb.raft.entries import (
+    EntryId,
+    EntryKind,
+    HardState,
+    Index,
+    MemberId,
+    SnapshotMeta,
+    Term,
+    decode_configuration,
+)
 from faunadb.state_machine import StateMachine
 
 
@@ -90,22 +101,25 @@ def recover(
     scan = _finish_installation(scan, retained, checkpoint)
     _check_applied(scan, checkpoint.description.applied)
     wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
-    opener = _StateOpener(files, engines, describe, notes)
-    state = opener.resume(checkpoint, scan, verify=verify)
-    state = state or opener.rebuild(checkpoint, scan, retained)
+    is_recovering = needs_new_incarnation(scan, identity)
+    has_peers = not (verify or is_recovering) and _has_other_voters(scan, checkpoint, identity)
+    opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
+    state, lost = opener.open(checkpoint, scan, retained, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
-    due_bytes = checkpoint_bytes(limits.segment_bytes)
     checkpoints = Checkpointer(
         files,
         state,
         describe,
-        due_bytes=due_bytes,
+        due_bytes=checkpoint_bytes(limits.segment_bytes),
         is_received=checkpoint.is_received,
-        archived=None if needs_new_incarnation(scan, identity) else checkpoint.archived,
+        archived=None if is_recovering else checkpoint.archived,
+        is_suspect=state.number == checkpoint.state
+        and (checkpoint.is_suspect or has_crashed(files)),
+        lost=lost,
     )
-    states.remove(lambda other: other < state.number)
+    states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
     description = checkpoints.durable.description
-    if needs_new_incarnation(scan, identity):
+    if is_recovering:
         scan, note = begin_incarnation(scan, description.configuration, identity, begin)
         notes.append(note)
     if wal is None:  # opened late so that a corrupt directory gets no new segment
@@ -125,6 +139,7 @@ def recover(
         entries=scan.entries,
         joined=scan.joined,
         state_applied=description.applied,
+        has_state=lost is None,
     )
     return RecoveryResult(recovered, wal, state, checkpoints, states, snapshots, tuple(notes))
 
@@ -134,6 +149,17 @@ def _snapshot_meta(state: Description) -> SnapshotMeta | None:
     if state.configuration is None:
         return None
     return SnapshotMeta(state.applied, state.configuration, b"", state.configuration_id)
+
+
+def _has_other_voters(scan: LogScan, checkpoint: Checkpoint, identity: Identity) -> bool:
+    """Return whether another member can lead, according to the latest configuration."""
+    state = checkpoint.description
+    configuration = state.configuration
+    for entry in scan.entries:
+        if entry.kind is EntryKind.CONFIGURATION and entry.index > state.applied.index:
+            configuration = decode_configuration(entry.payload)
+    voters = (*configuration.voters, *configuration.voters_outgoing) if configuration else ()
+    return any(peer.id != identity.member_id for peer in voters)
 
 
 def _remove_temporary_files(files: Files) -> None:
@@ -259,32 +285,80 @@ def _restart_log(scan: LogScan, after: EntryId) -> LogScan:
 
 
 class _StateOpener:
-    """Opens the state at its checkpoint, or rebuilds it from the newest snapshot that verifies."""
+    """Opens the state at its checkpoint, or rebuilds it from the newest snapshot that verifies.
+
+    With `has_peers`, a leader can replace a state that cannot be rebuilt.
+    """
 
     def __init__(
-        self, files: Files, engines: Engines, describe: Describe, notes: list[str]
+        self,
+        files: Files,
+        engines: Engines,
+        describe: Describe,
+        notes: list[str],
+        *,
+        has_peers: bool,
     ) -> None:
         self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
-        self._states = StateDirs(files, engines)
+        self._states, self._has_peers = StateDirs(files, engines), has_peers
 
-    def resume(self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool) -> LiveState | None:
-        """Return the state at its checkpoint, or None if it must be rebuilt."""
+    def open(
+        self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot], *, verify: bool
+    ) -> tuple[LiveState, Checkpoint | None]:
+        """Return the state and None, or an empty placeholder and the record of the lost state."""
+        state = self._resume(checkpoint, scan, verify=verify)
+        if isinstance(state, LiveState):
+            return state, None
+        if self._can_rebuild(scan, retained):
+            self._notes += [f"{state}: rebuilding"] if checkpoint.state else []
+            return self._rebuild(checkpoint, scan, retained), None
+        if checkpoint.description.applied.index < _first_index(scan) - 1:
+            _check_snapshot_meets_log(scan, retained, self._notes)
+        if not self._has_peers:
+            raise Corrupt(
+                "state",
+                f"{state}, and no other voter can replace it. The files were left as they are."
+                " Restore a backup, or recover from a member whose state is intact",
+            )
+        self._notes.append(f"{state}: waiting for a snapshot from the leader")
+        number, _ = self._states.prepare()
+        lost = msgspec.structs.replace(checkpoint, is_damaged=bool(checkpoint.state))
+        return LiveState(self._states.open(number), number), lost
+
+    def _resume(self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool) -> LiveState | str:
+        """Return the state at its checkpoint, or the reason that it cannot be used."""
+        applied, crashed = checkpoint.description.applied.index, has_crashed(self._files)
         if not checkpoint.state:
-            return None
-        applied = checkpoint.description.applied.index
-        if has_crashed(self._files):
-            problem = "the previous process crashed while using the state"
-        elif applied < _first_index(scan) - 1:
-            problem = f"the state ends at {applied}, before the log begins"
-        else:
+            return "the state has been deleted"
+        if applied < _first_index(scan) - 1:
+            return f"the state ends at {applied}, before the log begins"
+        # The check cannot find all damage. Without peers, a state that passes it is the best one.
+        if self._has_peers and checkpoint.is_damaged:
+            return "an earlier start found that the state is damaged"
+        if self._has_peers and crashed and checkpoint.is_suspect:
+            return "the state has failed again before a scrub could verify it"
+        try:
+            state = self._open(checkpoint, verify=verify or crashed or checkpoint.is_damaged)
+        except UnsupportedFormat:
+            raise
+        except Corrupt as error:
+            return error.detail
+        if crashed:
+            self._notes.append("the previous process found damage, but the checkpoint is intact")
+        return state
+
+    def _can_rebuild(self, scan: LogScan, retained: list[Snapshot]) -> bool:
+        """Drop the newest snapshots that do not verify, and return whether the rest suffices."""
+        while retained and retained[-1].id.index >= _first_index(scan) - 1:
             try:
-                return self._open(checkpoint, verify=verify)
-            except UnsupportedFormat:
-                raise
+                for _ in verified_chunks(self._files, retained[-1]):
+                    pass
             except Corrupt as error:
-                problem = error.detail
-        self._notes.append(f"{problem}: rebuilding")
-        return None
+                self._notes.append(str(error))
+                retained.pop()
+            else:
+                return True
+        return _first_index(scan) <= 1
 
     def _open(self, checkpoint: Checkpoint, *, verify: bool) -> LiveState:
         path = state_path(checkpoint.state)
@@ -307,9 +381,10 @@ class _StateOpener:
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
 
-    def rebuild(self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot]) -> LiveState:
+    def _rebuild(
+        self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot]
+    ) -> LiveState:
         """Replace the state, and drop the snapshots that do not verify from `retained`."""
-        _check_snapshot_meets_log(scan, retained, self._notes)
         write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
         while retained and retained[-1].id.index >= _first_index(scan) - 1:
             number, path = self._prepare()

@@ -103,6 +103,8 @@ class AdminService(MemberAdmin):
             raise AdminError("unavailable", "this member has no state; use another member")
         if fresh:
             await self.catch_up()
+        if not running.directory.has_state:
+            raise AdminError("unavailable", "this member is being repaired; use another member")
         snapshots, identity = running.snapshots, running.directory.identity
         try:
             transfer = snapshots.policy.outgoing.open(after, is_for_peer=False)

@@ -95,6 +95,7 @@ class DirectoryOpener:
             recovered.entries,
             applied=recovered.state_applied.index,
             joined=recovered.joined,
+            has_state=recovered.has_state,
         )
 
     def _open(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:

@@ -239,7 +239,7 @@ class RunningMember:
     def fatal(self, error: BaseException) -> None:
         """Report `error` and exit immediately, because the process can no longer be trusted.
 
-        If the state is corrupt or cannot be written, it is marked to be rebuilt at the next start.
+        If the state is corrupt or cannot be written, it is marked to be verified at the next start.
         """
         if not isinstance(error, Corrupt):
             sys.stderr.write("".join(traceback.format_exception(error)))
@@ -248,7 +248,7 @@ class RunningMember:
             code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
             if error.reason == "state":
                 self.directory.invalidate_state()
-                detail += ". The next start rebuilds the state from the snapshot and the log"
+                detail += ". The next start verifies the state, and repairs it if necessary"
         elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
             detail += f". {VOLUME_FULL_HINT}"
         elif is_failed_state_write(error):

@@ -46,6 +46,7 @@ class Scrubber:
         )
         self._verify_hash = verify_hash
         self.completed_scans = 0
+        self.on_completed: Callable[[], None] = lambda: None
         self._hurried_scans = 0  # the next scans that run at a higher rate and without a pause
         self._is_scanning = False
         self._wake = asyncio.Event()
@@ -62,6 +63,7 @@ class Scrubber:
             await self._scan(executor)
             self._is_scanning = False
             self.completed_scans += 1
+            self.on_completed()
             self._hurried_scans = max(0, self._hurried_scans - 1)
             if not self._hurried_scans:
                 self._wake.clear()

@@ -80,6 +80,9 @@ class SnapshotManager:
         self._executor = ThreadPoolExecutor(1, "snapshots")
         self.block_reader = BlockReader(on_fatal)
         self.scrubber = Scrubber(lambda: directory.engine, verify_hash)
+        self.scrubber.on_completed = partial(act, directory.checkpoints.clear_suspicion)
+        if directory.checkpoints.is_suspect:
+            self.scrubber.hurry()
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)

@@ -223,6 +223,8 @@ class SnapshotPolicy:
         admission, snapshots = self.admission, self._directory.snapshots
         if admission is None or (admission.is_short and self._directory.incoming.is_receiving):
             return False
+        if not self._directory.has_state:
+            return False
         newest = snapshots.newest()
         # A corrupt snapshot was discarded, and the log before it is gone.
         has_gap = (newest.id.index if newest else 0) < self._compacted_through
@@ -230,7 +232,7 @@ class SnapshotPolicy:
 
     def _is_compaction_due(self) -> bool:
         admission = self.admission
-        if admission is None or admission.space.is_busy:
+        if admission is None or admission.space.is_busy or not self._directory.has_state:
             return False
         is_requested = self.compactor.is_requested and admission.compaction_fits
         return admission.compaction_due or (is_requested and not self._is_snapshot_urgent())
@@ -334,7 +336,7 @@ class SnapshotPolicy:
 
     def begin_take(self) -> bool:
         """Enter the `TAKING` stage. Return False if an install is about to replace the state."""
-        if self.installing:
+        if self.installing or not self._directory.has_state:
             return False
         self._is_taking = True
         return True
