@@ -403,6 +403,7 @@ class SimState:
         self.synced: set[int] = set()
         self.pins: list[int] = []
         self.has_lost_pages = False  # a sync has failed, so later ones prove nothing
+        self.is_damaged = False  # a complete check fails
         self.is_garbage = False
         self.file_bytes = 0  # like LMDB's file, it never shrinks
 
@@ -427,7 +428,7 @@ class SimPin:
         self._engine, self._state, self._version = engine, state, state.version
         self._pairs = state.intact[state.version] = engine.begin_read()
         state.pins.append(state.version)
-        self.image = StateImage(head=b"%d" % state.version)
+        self.image = StateImage(head=b"%d" % state.version, data_bytes=engine.data_bytes())
 
     def is_held(self) -> bool:
         return self._version in self._state.pins
@@ -620,6 +621,8 @@ class SimEngines:
 
     def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
         check_cancelled()
+        if path in self._disk.states and self._disk.states[path].is_damaged:
+            raise Corrupt("state", f"a pair in {path} does not match its checksum")
         return len(self._load(path).keys)
 
     def _load(self, path: str) -> _Pairs:

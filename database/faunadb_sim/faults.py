@@ -255,8 +255,13 @@ class FaultInjector:
         self._scheduler.record_fault("small volume", f"m{host.id} {disk.capacity_bytes} bytes")
 
     def _request_compaction(self) -> None:
+        """Compact a state, or replace it from the leader as if its copy did not fit."""
         host = self._pick_host()
-        if host.process is not None:
+        if self._scheduler.now_us % 2 and (voter := self._pick_expendable_voter()) and voter.is_up:
+            self._scheduler.record_fault("discard requested", f"m{voter.id}")
+            voter.may_lack_state = True
+            voter.snapshots.request_discard()
+        elif host.process is not None:
             self._scheduler.record_fault("compaction requested", f"m{host.id}")
             host.process.snapshots.request_compaction()
 
@@ -279,6 +284,12 @@ class FaultInjector:
             host.is_corrupted = True
             host.disk.flip_bit(path, rng.randrange(max(0, end - 2048), end), rng.randrange(8))
             self._scheduler.record_fault("bit rot", f"m{host.id} the end of {path}")
+        elif part == "state-":
+            host.may_lack_state = True
+            for state in host.disk.states.values():
+                state.is_damaged = rng.random() < 0.7  # otherwise the damage was in memory
+            host.has_found_damage = True
+            self._scheduler.record_fault("damaged state", f"m{host.id}")
         elif paths:
             path = rng.choice(paths)
             host.is_corrupted = True
@@ -304,7 +315,8 @@ class FaultInjector:
         damaged = {
             host.id
             for host in self._hosts.values()
-            if (host.is_lost or host.is_corrupted) and not _is_replaced(host.id, known)
+            if (host.is_lost or host.is_corrupted or host.may_lack_state)
+            and not _is_replaced(host.id, known)
         }
         candidates = [
             self._hosts[peer.id]

@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -263,8 +264,10 @@ class Process:
             self._host.scheduler.coverage["provisional time after a reboot"] += 1
 
     def _swapped(self, kv: KeyValue) -> None:
-        self._host.scheduler.coverage["snapshot installed"] += 1
         self.state.reopen(kv)
+        if not self.directory.has_state:
+            return
+        self._host.scheduler.coverage["snapshot installed"] += 1
         self._host.checker.state_at(self._host.id, self.state.applied, self.state.state_hash)
 
     def _persisted(self, tokens: Sequence[Token]) -> None:
@@ -318,6 +321,8 @@ class Host:
         self._saved_time: tuple[SteadyTime, int] | None = None  # the CLOCK file, with its uptime
         self._version: int | None = None  # feature level of the most recent process
         self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
+        self.may_lack_state = False  # its state was damaged, or is to be replaced from the leader
+        self.has_found_damage = False  # the next start records that first
         self._is_batch_open = self._is_flushing = False
         self.tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
         self._delayed_label = f"m{member_id} delayed"
@@ -442,6 +447,9 @@ class Host:
         self.checker.started(self.id)
         self._next_generation()
         self._is_batch_open = self._is_flushing = False
+        if self.has_found_damage:
+            record_damage(self.disk)
+            self.has_found_damage = False
         directory = self._open()
         self.durability.recovered(directory.recovered)
         for note in directory.notes:
@@ -608,7 +616,7 @@ class Host:
             self.scheduler.record(f"m{self.id} loses power during a disk operation")
             self.lose_power()
         except Corrupt as error:
-            if not self.is_corrupted:
+            if not (self.is_corrupted or (self.may_lack_state and error.reason == "state")):
                 raise Violation(
                     f"member {self.id} reports corruption, but none was injected: {error}"
                 ) from error

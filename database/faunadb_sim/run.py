@@ -68,6 +68,10 @@ def _raise_internal_error(error: Exception) -> None:
     raise error
 
 
+def _is_intact(host: Host) -> bool:
+    return not (host.is_corrupted or host.may_lack_state)
+
+
 def _check_progress(scheduler: Scheduler, hosts: list[Host], within_s: float) -> None:
     """Require that a write through one of `hosts` commits in time. A failed attempt is repeated."""
     end_us = scheduler.now_us + int(within_s * US_PER_S)
@@ -219,7 +223,7 @@ class Simulation:
         for _ in range(PROGRESS_WRITES):
             _check_progress(self.scheduler, voters, slow.progress_s)
         leader = self._leader()
-        is_intact = all(host.is_up and not host.is_corrupted for host in voters)
+        is_intact = all(host.is_up and _is_intact(host) for host in voters)
         if leader is not None and len(voters) > 2 and is_intact:
             slow.fail(leader)
             others = [host for host in voters if host is not leader]
@@ -273,7 +277,7 @@ class Simulation:
         leader = self._leader()
         assert leader is not None
         voters = [self.hosts[p.id] for p in leader.member.core.configuration.value.voters]
-        intact = [host for host in voters if not host.is_corrupted]
+        intact = [host for host in voters if _is_intact(host)]
         if not intact:  # no member is guaranteed to have all the data
             return
         host = self.scheduler.rng.choice(intact)
@@ -316,7 +320,7 @@ class Simulation:
         """Return whether the member is an undamaged voter whose log includes the bootstrap."""
         core = host.member.core
         is_voter = core.configuration.value.is_voter(host.id)
-        is_intact = not (host.is_lost or host.is_corrupted)
+        is_intact = not host.is_lost and _is_intact(host)
         return is_voter and is_intact and core.last >= self._last_bootstrap_entry
 
     def _lose_all_but(self, survivor: Host | None) -> None:

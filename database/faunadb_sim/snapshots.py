@@ -130,6 +130,19 @@ class SimSnapshots:
         self._thread.submit("snapshot adopt", self._scheduler.uniform_us(0, 50 * US_PER_MS), adopt)
 
     @property
+    def wants_discard(self) -> bool:
+        return self._policy.replacement.wants_discard
+
+    def discard(self) -> None:
+        def drop() -> None:
+            self._scheduler.record(f"m{self._own} deletes its state")
+            self._scheduler.coverage["state deleted before its replacement"] += 1
+            self._act(partial(self._policy.discard, self.directory.create_state(), self._swapped))
+            self._remove_old_state()
+
+        self._thread.submit("state discard", self._scheduler.uniform_us(0, 50 * US_PER_MS), drop)
+
+    @property
     def stage(self) -> SnapshotStage:
         return self._policy.stage
 
@@ -166,6 +179,10 @@ class SimSnapshots:
     def request_compaction(self) -> None:
         """Queue a compaction, as `faunadb compact` does."""
         self._policy.compactor.request()
+
+    def request_discard(self) -> None:
+        """Make the member ask for permission to delete its state and to receive a new one."""
+        self._policy.replacement.is_requested = True
 
     def _compact(self, steps: Iterator[Step]) -> None:
         """Run the next step of a compaction, and schedule the one after it."""

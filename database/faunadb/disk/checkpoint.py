@@ -143,6 +143,12 @@ class Checkpointer:
         self._received, self.is_received, self.lost = None, False, None
         self.request()  # the mark would hide a later loss of the log
 
+    def drop_state(self) -> None:
+        """Name no state from now on. The caller must switch to a placeholder before any commit."""
+        with self._state.read() as reader:
+            description = self.lost.description if self.lost else self._describe(reader)
+        self.lost, self.is_suspect = Checkpoint(description=description), False
+
     def clear_suspicion(self) -> None:
         """Record that a scrub has verified the whole state."""
         if self.is_suspect:

@@ -135,6 +135,15 @@ class DataDirectory:
         self.checkpoints.end_install()
         return self.state
 
+    def drop_state(self, empty: BuiltState) -> LiveState:
+        """Switch `state` to the placeholder `empty`. Only the leader's permission allows this.
+
+        After the next checkpoint, which the caller should request, `remove_old` deletes the files.
+        """
+        self.state.abort_senders("the sender has deleted its state")
+        self.checkpoints.drop_state()
+        return self.swap_state(empty)
+
     def swap_state(self, built: BuiltState) -> LiveState:
         """Switch `state` to `built` and return it. Open readers continue on the old engine.
 
@@ -149,7 +158,7 @@ class DataDirectory:
 
         They must have no readers left. This may run on any thread.
         """
-        current = min(self.checkpoints.durable.state, self.state.number)
+        current = min(self.checkpoints.durable.state or self.state.number, self.state.number)
         while self._replaced and self._replaced[0].number < current:
             self._replaced.pop(0).engine.close()
         self._states.remove(lambda other: other < current)

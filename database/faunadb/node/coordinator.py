@@ -32,7 +32,14 @@ from faunadb.node.tenants.rates import RateLimiter
 from faunadb.ports import Clock
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Entry, Index, MemberId, SnapshotMeta
-from faunadb.raft.events import EvictionAllowed, Role, RoleChange, SendSnapshot, TransferRequested
+from faunadb.raft.events import (
+    DiscardRequested,
+    EvictionAllowed,
+    Role,
+    RoleChange,
+    SendSnapshot,
+    TransferRequested,
+)
 from faunadb.raft.state import NO_MEMBER
 
 STATUS_EVERY_TICKS = 100
@@ -40,6 +47,7 @@ RATES_EVERY_TICKS = 10
 STEER_EVERY_TICKS = 10
 DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
+DISCARD_WAIT_REPORTS = 5  # then a request pauses for one report, so that the log is compacted
 
 
 class ElapsedTicks(NamedTuple):
@@ -59,6 +67,13 @@ class SnapshotService(LocalDisk, Protocol):
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None: ...
+
+    @property
+    def wants_discard(self) -> bool:
+        """Whether the state should be deleted before a new one is received."""
+        ...
+
+    def discard(self) -> None: ...
 
     @property
     def stage(self) -> SnapshotStage: ...
@@ -95,6 +110,8 @@ class Coordinator:
         self._clock, self._cluster_clock = clock, cluster_clock
         self._disk_admission, self._snapshots, self._rates = disk_admission, snapshots, rates
         self._snapshot_scheduler = SnapshotScheduler(core.member)
+        self._discard_reports = 0  # status intervals for which a discard has been wanted
+        self._discard_request = int.from_bytes(state.process[:7], "big")  # the latest one
         self.diverged: set[MemberId] = set()
 
     # ------------------------------------------------------------ events
@@ -105,6 +122,7 @@ class Coordinator:
         if elapsed.ends(STATUS_EVERY_TICKS, offset=1):
             self.report_status()
             self._maybe_transfer_leadership()
+            self._request_discard()
         if self.is_disk_check_urgent or elapsed.ends(self._disk_check_ticks(), offset=1):
             self._snapshot_and_evict()
         if elapsed.ends(RATES_EVERY_TICKS) and (
@@ -250,6 +268,17 @@ class Coordinator:
     def _disk_check_ticks(self) -> int:
         has_changed = self._state.stored != self._disk_admission.measured_index
         return DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS
+
+    def _request_discard(self) -> None:
+        """Ask for permission to delete the state, or withdraw the request (safety rule 36)."""
+        if self._snapshots.wants_discard and self._discard_reports < DISCARD_WAIT_REPORTS:
+            self._discard_reports += 1
+            if self._discard_reports == 1:
+                self._discard_request += 1
+                self._effects.step(DiscardRequested(self._discard_request))
+        elif self._discard_reports:
+            self._discard_reports = 0
+            self._effects.step(DiscardRequested(0))
 
     def _snapshot_and_evict(self) -> None:
         """Announce the snapshot ticket, start a snapshot if it is granted, and evict entries."""

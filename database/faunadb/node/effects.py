@@ -55,6 +55,8 @@ class EffectHandler(Protocol):
 
     def install_snapshot(self, meta: SnapshotMeta) -> None: ...
 
+    def discard_state(self) -> None: ...
+
     def send_snapshot(self, request: SendSnapshot) -> None: ...
 
     def read_log(self, request: ReadLog) -> None: ...
@@ -166,6 +168,8 @@ class EffectRunner:
             self._peers.set_peers(update.configuration.value)
         for result in update.changes:
             handler.change_finished(result)
+        if update.discard_state:
+            handler.discard_state()
         if update.proposal_dropped:
             # The tip already contains the refused batch. The next tick builds a new tip, and writes
             # that arrive before then are refused too.

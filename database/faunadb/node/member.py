@@ -16,7 +16,7 @@ Otherwise they would not get the log indexes that the tip has already assigned t
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.errors import Corrupt, Malformed, TooManyPending
+from faunadb.errors import Corrupt, Malformed
 from faunadb.node.audit import audited
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
@@ -43,7 +43,7 @@ from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.router import Router
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
-from faunadb.node.state.reads import LocalReads
+from faunadb.node.state.reads import LocalReads, no_state_error
 from faunadb.node.tenants.admission import TenantAdmission
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
@@ -77,7 +77,6 @@ TICK_S = 0.01
 SLEEP_TICKS_MAX = 15
 FLUSH_EVERY_TICKS = 3  # under a steady load. Longer flushes save no more, and delay queries.
 TIMEOUT_CHECK_EVERY_TICKS = 10
-_NO_STATE = "This member is being repaired. Nothing was applied. Retry on a new connection."
 
 
 class Member:
@@ -162,7 +161,7 @@ class Member:
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a client's query if its tenant's limits allow it. `reply` is called once."""
         if not self.core.storage.has_state:
-            reply(TooManyPending(_NO_STATE, retry_after_s=1))
+            reply(no_state_error())
             return None
         query = self.callers.with_tenant(query)
         tenant, body_bytes = query.tenant, len(query.body)
@@ -323,6 +322,11 @@ class Member:
             keeps_log=meta.id.index <= self.core.commit,
         )
 
+    def discard_state(self) -> None:
+        self.state.flush()
+        self.reads.suspend()
+        self._snapshots.discard()
+
     def send_snapshot(self, request: SendSnapshot) -> None:
         self._snapshots.send(request, lambda ok: self._effects.step(SnapshotSent(request.to, ok)))
 
@@ -389,5 +393,6 @@ class Member:
         self._effects.step(read)
 
     def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:
+        self.reads.is_suspended = False
         self._effects.step(SnapshotPersisted(meta))
         self.reads.resume()

@@ -16,6 +16,7 @@ from faunadb.disk.ports import Description, Engines
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -276,7 +277,7 @@ class StoredMember:
         if self.reported.ids or self.reported.start.index:
             assert recovered.joined
         with self.opened.engine.read() as reader:
-            self._check_state(reader, recovered.state_applied)
+            self._check_state(reader, recovered.state_applied if recovered.has_state else NO_ENTRY)
         first = recovered.entries[0].index if recovered.entries else last + 1
         assert recovered.state_applied.index >= max(first - 1, _snapshot_index(recovered.snapshot))
         self.reported = LogModel(model.start, model.ids, recovered.hard_state)

@@ -185,7 +185,8 @@ class FakeSnapshots:
     def __init__(self) -> None:
         self.accepts_writes = self.accepts_deletes = True
         self.is_reclaiming, self.room_bytes = False, 1 << 60
-        self.ticks = 0
+        self.ticks = self.discards = 0
+        self.wants_discard = False
         self.sending_to: list[MemberId] = []  # These transfers never end.
         self.stage = SnapshotStage.IDLE
 
@@ -207,6 +208,9 @@ class FakeSnapshots:
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         raise AssertionError("unexpected call: the log is never compacted")
+
+    def discard(self) -> None:
+        self.discards, self.wants_discard = self.discards + 1, False
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         if may_start:

@@ -60,6 +60,8 @@ class IncomingState:
 
     Each connection gets a session number from `begin`, which ends the session before it.
     `refused_bytes` is the space that the last offer lacked, until the caller resets it.
+    `lacking_bytes` is the part of it that was not free, and is reset likewise. `remaining_bytes`
+    is the part of the last offer that has not been received.
     """
 
     def __init__(
@@ -69,6 +71,7 @@ class IncomingState:
         self._describe = describe
         self.checkpoint_bytes, self.supported_level = PACE_BYTES, FEATURE_LEVEL
         self.refused_bytes = self._session = self._index_min = self._synced_bytes = 0
+        self.lacking_bytes = self.remaining_bytes = self._offered_bytes = 0
         self._engine: Engine | None = None
         self._receiver: Receiver | None = None
         self._pins: list[Pin] = []
@@ -95,10 +98,10 @@ class IncomingState:
         if self._engine is None:
             with suppress(Corrupt, Malformed, OSError), self._discarding_on_error():
                 self._reopen()
+        self._offered_bytes = offer.size_bytes
+        self._count_remaining()
         with self._discarding_on_error():
-            self._require_space(
-                offer.size_bytes - (self._engine.data_bytes() if self._engine else 0)
-            )
+            self._require_space(self.remaining_bytes)
         if self._receiver is None:
             return self._session, Position()
         self._receiver.index_min = index_min
@@ -119,6 +122,7 @@ class IncomingState:
                 raise Malformed("a snapshot does not begin with its first block")
             self._require_space(0)
             self._receiver.add(block)
+            self._count_remaining()
             if self._engine.page_bytes() - self._synced_bytes >= self.checkpoint_bytes:
                 self._take_checkpoint(self._engine, self._receiver.received)
         return self._durable
@@ -146,6 +150,7 @@ class IncomingState:
         self.close()
         _remove_checkpoint(self._files)
         self._files.rename(INCOMING, path)
+        self._offered_bytes = self.remaining_bytes = 0
 
     def discard(self) -> None:
         """Delete the received state, if there is one."""
@@ -166,22 +171,29 @@ class IncomingState:
             self._engine.close()
         self._engine = self._receiver = None
         self._durable, self._is_finished = Position(), False
+        self._count_remaining()
 
     def _check_session(self, session: int) -> None:
         if session != self._session or self._is_finished:
             raise Malformed("another connection has taken over the transfer")
         self._is_used = True
 
+    def _count_remaining(self) -> None:
+        received_bytes = self._engine.data_bytes() if self._engine else 0
+        self.remaining_bytes = max(0, self._offered_bytes - received_bytes)
+
     def _require_space(self, needed_bytes: int) -> None:
         """Refuse a snapshot that would use the last reserve. A full disk prevents startup."""
-        free_bytes, needed_bytes = self._files.free_bytes(), max(0, needed_bytes)
+        free_bytes = self._files.free_bytes()
         reserve_bytes = last_reserve_bytes(self._files.total_bytes())
         if needed_bytes + reserve_bytes > free_bytes:
             self.refused_bytes = needed_bytes
+            self.lacking_bytes = needed_bytes + reserve_bytes - free_bytes
             raise OSError(
                 errno.ENOSPC,
                 f"the snapshot needs {needed_bytes} more bytes and a reserve of {reserve_bytes},"
-                f" but only {free_bytes} are free",
+                f" but only {free_bytes} are free; if this persists, expand the volume or replace"
+                " the member",
             )
 
     def _reopen(self) -> None:

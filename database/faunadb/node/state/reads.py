@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
 
-from faunadb.errors import DeadlineExceeded, InvalidRequest
+from faunadb.errors import DeadlineExceeded, InvalidRequest, TooManyPending
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
@@ -41,6 +41,12 @@ from faunadb.store.keyspace.ports import Reader
 DATABASES_REPORTED_MAX = 500
 
 
+def no_state_error() -> TooManyPending:
+    """Return the error for a query on a member that waits for a new state."""
+    message = "This member is being repaired. Nothing was applied. Retry on a new connection."
+    return TooManyPending(message, retry_after_s=1)
+
+
 class LocalReads:
     """Decides which queries are read-only, and evaluates them. `pending` holds the waiting ones."""
 
@@ -57,6 +63,13 @@ class LocalReads:
         self._state, self._callers, self._clock = state, callers, clock
         self._engine, self._workers, self._memory = engine, workers, memory
         self.pending = PendingReads[Read]()
+        self.is_suspended = False
+        self._suspensions = 0
+
+    def suspend(self) -> None:
+        """Fail the reads that have begun, because an empty store is about to replace the state."""
+        self.is_suspended = True
+        self._suspensions += 1
 
     @property
     def stored(self) -> tuple[int, int]:
@@ -156,6 +169,10 @@ class LocalReads:
         Their callbacks run after it is closed. They may start a flush, and an older reader would
         then put an outdated schema into the cache.
         """
+        if self.is_suspended:
+            for read in reads:
+                read.done(no_state_error())
+            return
         with self._state.kv.read() as stored:
             outcomes = [
                 (read, self._try_read(stored, read))
@@ -163,11 +180,17 @@ class LocalReads:
             ]
         for read, outcome in outcomes:
             if outcome is None:
-                self._workers.read(read.query, read.ts, read.deadline_s, read.done)
+                done = partial(self._on_worker_outcome, read, self._suspensions)
+                self._workers.read(read.query, read.ts, read.deadline_s, done)
             elif self._fits(read.query, outcome):
                 read.done(outcome)
             else:
                 read.done(self._memory.refuse(Refusal.RESULT))
+
+    def _on_worker_outcome(
+        self, read: Read, suspensions: int, outcome: Outcome | NotReadOnly
+    ) -> None:
+        read.done(outcome if suspensions == self._suspensions else no_state_error())
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
         """Return whether there is memory for a response. Streams have their own backpressure."""

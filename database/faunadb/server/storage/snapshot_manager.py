@@ -86,7 +86,9 @@ class SnapshotManager:
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
-        self._install_begun, self._install_ended = asyncio.Event(), asyncio.Event()
+        # Installs and discards, in order. Raft limits their number.
+        self._replacements = asyncio.Queue[Callable[[], Awaitable[None]]]()
+        self._install_ended = asyncio.Event()
 
     # ------------------------------------------------------------ SnapshotService
 
@@ -100,7 +102,15 @@ class SnapshotManager:
     def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         """Start replacing the state with a received snapshot. `done` is called after the swap."""
         self.policy.begin_install(meta, done, keeps_log=keeps_log)
-        self._install_begun.set()
+        self._replacements.put_nowait(self._install)
+
+    @property
+    def wants_discard(self) -> bool:
+        return self.policy.replacement.wants_discard
+
+    def discard(self) -> None:
+        """Start deleting the state, which the leader has allowed."""
+        self._replacements.put_nowait(self._discard)
 
     @property
     def stage(self) -> SnapshotStage:
@@ -173,7 +183,7 @@ class SnapshotManager:
                 for work in (
                     self._take_loop(loop),
                     self._send_loop(),
-                    self._install_loop(loop),
+                    self._replace_loop(loop),
                     self._expire_loop(),
                     self.scrubber.run(self._executor),
                 ):
@@ -221,15 +231,21 @@ class SnapshotManager:
             self.sending = MemberId(0)
             self._act(partial(done, ok))
 
-    async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _replace_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            await self._install_begun.wait()
-            self._install_begun.clear()
-            built = await self.run_blocking(self._directory.adopt_incoming)
-            self._act(partial(self.policy.commit_install, built, self.end_install))
-            if self.policy.installing is not None:
-                await self.wait_for_install()
+            replace = await self._replacements.get()
+            await replace()
             await self._remove_old_state(loop)
+
+    async def _install(self) -> None:
+        built = await self.run_blocking(self._directory.adopt_incoming)
+        self._act(partial(self.policy.commit_install, built, self.end_install))
+        if self.policy.installing is not None:
+            await self.wait_for_install()
+
+    async def _discard(self) -> None:
+        empty = await self.run_blocking(self._directory.create_state)
+        self._act(partial(self.policy.discard, empty, self._swapped))
 
     async def _expire_loop(self) -> None:
         while True:

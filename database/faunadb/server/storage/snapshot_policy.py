@@ -11,6 +11,7 @@ threads, event loop or clock, so the same code can run under the simulator. The 
     install   `begin_install` -> `DataDirectory.adopt_incoming` -> `commit_install`
               -> the WAL persists the restart record -> `end_install` -> a checkpoint
               -> `remove_old`
+    discard   `DataDirectory.create_state` -> `discard` -> a checkpoint -> `remove_old`
 
 The member can crash after any install step. The order of the steps keeps the data directory
 recoverable (safety rule 17 in `docs/internals/safety.md`).
@@ -29,7 +30,7 @@ from functools import partial
 from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import Space, SpaceDecision, admit, room_needed
+from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
@@ -39,6 +40,7 @@ from faunadb.raft.entries import EntryId, Index, SnapshotMeta
 from faunadb.raft.events import Token
 from faunadb.server.storage.compactor import Compactor, Pause, Step
 from faunadb.server.storage.log_retention import LogRetention
+from faunadb.server.storage.state_replacement import StateReplacement
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.replicated.metadata import read_metadata
 
@@ -119,6 +121,7 @@ class SnapshotPolicy:
         self._has_old_state = False  # a replaced state has not been deleted yet
         self.compactor = Compactor(directory, sender_limits)
         self.outgoing = OutgoingTransfers(directory.state, sender_limits, now_s, random_bytes)
+        self.replacement = StateReplacement(directory, now_s)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
         entries, applied = directory.recovered.entries, directory.recovered.state_applied
@@ -164,6 +167,7 @@ class SnapshotPolicy:
         self._wanted_bytes = self._directory.incoming.refused_bytes = 0
         self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
         self.outgoing.expire()
+        self.replacement.tick()
         self._compact_log(applied, admission)
         compactor = self.compactor
         if compactor.is_requested and not (admission.compaction_fits or admission.space.is_busy):
@@ -183,10 +187,15 @@ class SnapshotPolicy:
     def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes since the last tick. After `WAIT`, the next tick makes room.
 
-        Writes also wait while they outrun a transfer or a compaction, so that it can end.
+        Writes also wait while they outrun a transfer or a compaction, so that it can end, and
+        while their log would take the space for the snapshot that a missing state needs.
         """
         if self.admission is None:
             return SpaceVerdict.FITS
+        space = self.admission.space
+        spare_bytes = space.free - last_reserve_bytes(space.capacity) - cost.stored
+        if not self.replacement.leaves_room(spare_bytes):
+            return SpaceVerdict.WAIT
         verdict = self.admission.check(cost, only_deletes=only_deletes)
         if verdict is SpaceVerdict.WAIT:
             self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
@@ -431,6 +440,14 @@ class SnapshotPolicy:
         on_swapped(self._directory.end_install(install.built))
         self._snapshot_written_bytes = self._directory.state.written_bytes()
         self._has_old_state = True
+        self.replacement.reset()
         if not install.keeps_log:
             self._compacted_through = install.id.index
         install.done()
+
+    def discard(self, empty: BuiltState, on_swapped: Callable[[KeyValue], None]) -> None:
+        """Replace the state with the placeholder `empty`, and pass that to `on_swapped`."""
+        self._install_count += 1  # cancels a compaction
+        on_swapped(self._directory.drop_state(empty))
+        self._has_old_state = True
+        self.replacement.reset()

@@ -16,6 +16,7 @@ from faunadb.disk.identity import write_identity
 from faunadb.disk.marker_files import MARKER_BYTES_MAX, decode_marker, encode_marker, write_synced
 from faunadb.disk.snapshots import MANIFEST, Manifest, encode_manifest
 from faunadb.disk.space import MIB
+from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.writer import segment_path
 from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import HardState, Index, MemberId, Term
@@ -55,6 +56,7 @@ def crash(storage: Storage, *, power: bool = False) -> None:
 
 def lose_state(storage: Storage) -> None:
     """Stop as a member does that has found damage in its state."""
+    storage.disk.states[state_path(storage.opened.state.number)].is_damaged = True
     storage.opened.invalidate_state()
     crash(storage, power=True)
 
@@ -264,8 +266,7 @@ def test_invalidated_state_is_rebuilt(storage: Storage) -> None:
     storage.append(4)
     storage.apply(4)
     storage.checkpoint()
-    storage.opened.invalidate_state()
-    crash(storage)
+    lose_state(storage)
 
     storage.open()
 
@@ -294,7 +295,7 @@ def test_compacted_log_with_two_corrupt_snapshots_is_corruption(storage: Storage
         storage.disk.flip_bit(f"{snapshot.path}/data.mdb", 40)
     lose_state(storage)
 
-    assert "snapshot" == corruption_reason(storage)
+    assert "state" == corruption_reason(storage)
 
 
 def test_older_snapshot_is_not_dropped_if_newest_is_corrupt(storage: Storage) -> None:
