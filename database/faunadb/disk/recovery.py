@@ -220,7 +220,7 @@ def _check_applied(scan: LogScan, applied: EntryId) -> None:
         )
     known = entry_id_at(scan, applied.index)
     if known is not None and known != applied:
-        raise Corrupt("state", f"the state has applied {applied}, but the log holds {known}")
+        raise Corrupt("log", f"the state has applied {applied}, but the log holds {known}")
 
 
 def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: list[str]) -> None:

@@ -40,12 +40,12 @@ def member(tmp_path: Path) -> Iterator[StoredMember]:
 
 
 @pytest.mark.parametrize(
-    ("name", "rebuilt"), [("SIGBUS", True), ("SIGABRT", True), ("SIGKILL", False)]
+    ("name", "verified"), [("SIGBUS", True), ("SIGABRT", True), ("SIGKILL", False)]
 )
-def test_state_is_rebuilt_after_fatal_signal(
-    member: StoredMember, tmp_path: Path, name: str, *, rebuilt: bool
+def test_state_is_verified_after_fatal_signal(
+    member: StoredMember, tmp_path: Path, name: str, *, verified: bool
 ) -> None:
-    """A signal such as SIGBUS causes one rebuild. SIGKILL does not suggest a corrupt state."""
+    """A signal such as SIGBUS causes one check. SIGKILL does not suggest a corrupt state."""
     process = subprocess.run(
         [sys.executable, "-c", CRASH_SCRIPT, str(tmp_path), name],
         env={"PYTHONPATH": ":".join(sys.path)},
@@ -59,7 +59,7 @@ def test_state_is_rebuilt_after_fatal_signal(
     second_notes = member.open().notes
     member.crash()
 
-    assert rebuilt == ("the previous process crashed while using the state: rebuilding" in notes)
+    assert verified == any("the checkpoint is intact" in note for note in notes)
     assert () == second_notes
     assert 0 == (tmp_path / CRASHED).stat().st_size
 

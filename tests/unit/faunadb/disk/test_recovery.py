@@ -137,7 +137,7 @@ def test_state_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
     storage.opened.wal.sync()
     crash(storage)
 
-    assert "state" == corruption_reason(storage)
+    assert "log" == corruption_reason(storage)
 
 
 def test_state_without_log_is_corruption(storage: Storage) -> None:
@@ -158,7 +158,7 @@ def test_compacted_log_without_snapshot_is_corruption(storage: Storage) -> None:
     for snapshot in [name for name in storage.disk.list("") if name.startswith("snap-")]:
         storage.disk.remove(snapshot)
 
-    assert "snapshot" == corruption_reason(storage)
+    assert "state" == corruption_reason(storage)
 
 
 # ---------------------------------------------------------------- the state

@@ -40,7 +40,7 @@ EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
 # it is damaged or because the peers know a different or newer directory under this member ID. Two
 # reasons are left to an administrator: "identity" indicates a misconfiguration, and after
-# "conflicting-log" this volume may be the intact one.
+# "conflicting-log" this volume may be the intact one. After "state", the member repairs itself.
 CORRUPTION_REASONS = frozenset(
     {
         "chain",
@@ -51,7 +51,6 @@ CORRUPTION_REASONS = frozenset(
         "log",
         "rolled-back",
         "snapshot",
-        "state",
         "tail",
         "wrong-nonce",
     }

@@ -40,9 +40,9 @@
   unreachable: [1]
   leaderless_s: 6.0
   actions: ["annotate Pod orders-2 (back in the client Services)"]
-- name: member that is catching up after it rebuilt its state is not lost
+- name: member that is catching up after an earlier exit with code 78 is not lost
   pvcs: [1, 2, 3]
-  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: state}, 3]
+  pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: frame}, 3]
   voters: [1, 2, 3]
   silent: [2]
   actions: []

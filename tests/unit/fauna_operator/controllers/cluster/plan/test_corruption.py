@@ -12,4 +12,4 @@ def test_every_corruption_reason_that_proves_damage_triggers_replacement() -> No
     paths = [path for folder in ("disk", "raft") for path in (DATABASE / folder).rglob("*.py")]
     reasons = re.findall(r'Corrupt\(\s*"([a-z-]+)"', "".join(path.read_text() for path in paths))
 
-    assert {"identity", "conflicting-log"} == set(reasons) - CORRUPTION_REASONS
+    assert {"identity", "conflicting-log", "state"} == set(reasons) - CORRUPTION_REASONS
