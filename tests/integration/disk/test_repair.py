@@ -82,10 +82,8 @@ def test_damaged_state_is_deleted_first_if_both_do_not_fit(tmp_path: Path) -> No
     with small_cluster(tmp_path, 3) as members:
         leader, damaged = members.leader(), members.followers()[0]
         assert query(leader, 'Collection.create({name: "Big"}).name').data
-        for _ in range(20):
-            assert query(
-                leader, "Set.sequence(0, 10).map(_ => Big.create({b: b})).count()", b=BLOB
-            ).data
+        create = "Set.sequence(0, 10).forEach(_ => Big.create({b: b}))"
+        assert {200} == {query(leader, create, b=BLOB).status for _ in range(20)}
         damage(members, damaged)
         with (damaged.data_dir / "ballast").open("wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(ballast.name).free - 10 * MIB)
