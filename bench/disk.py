@@ -1,4 +1,4 @@
-"""Microbenchmarks of the WAL, the LMDB state, snapshots and startup.
+"""Microbenchmarks of the WAL, the LMDB state and startup.
 
     make bench NAME=disk ARGS="[DIRECTORY]"
 
@@ -56,7 +56,6 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         None,
         describe=describe,
         random_bytes=os.urandom,
-        pause=lambda: time.sleep(0.002),
     )
     assert directory is not None
     return directory
@@ -118,7 +117,7 @@ def _exit_on_error(error: BaseException) -> None:
 
 
 def measure_state(directory: DataDirectory) -> None:
-    """Print the speed of puts, gets, scans and snapshots."""
+    """Print the speed of puts, gets and scans."""
     engine = directory.engine
     pairs = [(b"k%012d" % (i * 7919 % 1_000_003), VALUE) for i in range(PAIRS)]
     start = time.perf_counter()
@@ -143,15 +142,6 @@ def measure_state(directory: DataDirectory) -> None:
     start = time.perf_counter()
     engine.force_sync()
     print(f"state: forced sync                {time.perf_counter() - start:10.3f} s")
-    size = engine.data_bytes()
-    start = time.perf_counter()
-    engine.copy_to("copy.mdb", lambda: None)
-    rate = size / (time.perf_counter() - start) / 1e6
-    print(f"snapshot: copy of {size / 1e6:5.0f} MB         {rate:10.0f} MB/s")
-    start = time.perf_counter()
-    snapshot = directory.snapshots.take(engine)
-    assert snapshot is not None
-    print(f"snapshot: copy, sync, check, hash {time.perf_counter() - start:10.3f} s")
 
 
 def run(root: Path) -> None:
@@ -179,7 +169,7 @@ def run(root: Path) -> None:
     directory.close()
     start = time.perf_counter()
     directory = open_directory(files)
-    print(f"start: state rebuilt by copy      {time.perf_counter() - start:10.3f} s")
+    print(f"start: checkpoint verified        {time.perf_counter() - start:10.3f} s")
     directory.close()
 
 

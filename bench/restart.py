@@ -2,7 +2,7 @@
 
     make bench NAME=restart ARGS="TREE [--mib 1024]"
 
-A single member is filled with 1 KiB documents. Once it has no snapshot pending, it is restarted
+A single member is filled with 1 KiB documents. It is then restarted
 repeatedly, alternating between the other checkout and this one (A B B A). Each sample is the time
 from process start to the first response.
 
@@ -13,18 +13,15 @@ import argparse
 import compileall
 import json
 import signal
-import time
 from pathlib import Path
 
 from bench.backup import fill
-from bench.large_member import MB, TIMEOUT_S, restart_s
+from bench.large_member import MB, restart_s
 
-from faunadb.disk.snapshots import TAKING
-from support.process.cluster import MemberProcess, cluster, wait_until
+from support.process.cluster import cluster
 
 ROOT = Path(__file__).parent.parent
 ROUNDS = 3
-SNAPSHOT_START_S = 3.0  # a snapshot that is due starts within this time
 
 
 def main() -> None:
@@ -41,21 +38,12 @@ def main() -> None:
     with cluster(1) as members:
         member = members[1]
         fill(members, options.mib)
-        wait_for_snapshot(member)
         first_s = round(restart_s(member, signal.SIGTERM), 2)
-        wait_for_snapshot(member)
         for name in ("other", "this", "this", "other") * ROUNDS:
             member.environment = {"PYTHONPATH": str(trees[name])}
             elapsed_s[name].append(round(restart_s(member, signal.SIGTERM), 2))
         log_mb = member.status()["disk"]["log_bytes"] // MB
     print(json.dumps({"log_mb": log_mb, "first_of_this": first_s, **elapsed_s}))
-
-
-def wait_for_snapshot(member: MemberProcess) -> None:
-    time.sleep(SNAPSHOT_START_S)
-    wait_until(
-        lambda: not (member.data_dir / TAKING).exists(), "the snapshot is complete", TIMEOUT_S
-    )
 
 
 if __name__ == "__main__":

@@ -580,16 +580,6 @@ spec:
                       x-kubernetes-validations:
                         - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('0'))
                           message: logRetentionSize must be a quantity, such as 8Gi
-                    snapshotLogSize:
-                      description: >-
-                        The least amount of log after which a member takes a snapshot, such as
-                        `1Gi`. More log means less disk traffic, but a longer recovery after a
-                        crash. If omitted, it depends on the size of the volume.
-                      type: string
-                      maxLength: 32
-                      x-kubernetes-validations:
-                        - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('1Mi'))
-                          message: snapshotLogSize must be a quantity of at least 1Mi, such as 1Gi
                 services:
                   description: >-
                     How the Services for clients are exposed. The key selects the Service: `client`

@@ -40,10 +40,6 @@ class File(Protocol):
 
     def fdatasync(self) -> None: ...
 
-    def begin_write_out(self, length: int, offset: int) -> None:
-        """Start writeback of a range without waiting for it."""
-        ...
-
     def write_out(self, length: int, offset: int) -> None:
         """Wait for writeback of a range. This shortens a later fsync but gives no durability."""
         ...

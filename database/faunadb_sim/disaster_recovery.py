@@ -18,6 +18,7 @@ import msgspec
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_copy, read_part
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
+from faunadb.disk.state_dirs import state_path
 from faunadb.model.codec import FEATURE_LEVEL_BASE
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.state_machine import describe as describe_state
@@ -77,11 +78,10 @@ class Backup:
         assert host.process is not None
         host.member.state.flush()  # a real backup starts with a read, which flushes the state
         directory, engines = host.process.directory, SimEngines(host.disk)
-        snapshot = directory.snapshots.take(directory.engine) or directory.snapshots.newest()
-        assert snapshot is not None
-        record = read_copy(engines, snapshot.path, describe_state)
+        path = state_path(directory.state.number)
+        record = read_copy(engines, path, describe_state)
         writer = PartWriter(1, "0" * 8)
-        for pairs in iter_copy_pairs(engines, snapshot.path):
+        for pairs in iter_copy_pairs(engines, path):
             writer.add(pairs)
         self._part, self._block = writer.finish()
         self.at = EntryId(Term(record.applied[0]), Index(record.applied[1]))

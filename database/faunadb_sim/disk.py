@@ -22,7 +22,7 @@ from typing import Self
 
 import msgspec
 
-from faunadb.disk.ports import DATA_NAME, Describe, Description, StateImage, Usage
+from faunadb.disk.ports import Describe, Description, StateImage, Usage
 from faunadb.errors import Corrupt
 
 SECTOR_BYTES = 512
@@ -132,9 +132,6 @@ class SimFile:
             self._inode.mark_clean()
             raise
         self._inode.sync()
-
-    def begin_write_out(self, length: int, offset: int) -> None:
-        """Do nothing: writeback gives no durability guarantee."""
 
     def write_out(self, length: int, offset: int) -> None:
         """Do nothing: writeback gives no durability guarantee."""
@@ -556,14 +553,6 @@ class SimEngine:
         """Return 0: there are no readers in other processes."""
         return 0
 
-    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        assert not self._writing
-        check_cancelled()
-        block = msgspec.msgpack.encode(sorted(self._state.pairs.values.items()))
-        file = self._disk.open(path, create=True)
-        file.truncate(0)
-        file.pwrite(block, 0)
-
     def close(self) -> None:
         pins, self._state.pins = self._state.pins, []  # as in LMDB, they end with the engine
         assert sum(self._readers.values()) <= len(pins), "a reader outlives its state"
@@ -603,7 +592,7 @@ class SimEngines:
     def open(self, path: str) -> SimEngine:
         state = self._disk.states.get(path)
         if state is None:
-            state = self._disk.states[path] = SimState(self._load(path))
+            state = self._disk.states[path] = SimState(_Pairs())
         assert not state.is_garbage, f"{path} was not synced and must not be opened"
         return SimEngine(self._disk, path, state)
 
@@ -616,27 +605,14 @@ class SimEngines:
         return True
 
     def describe(self, path: str, describe: Describe) -> Description:
-        with SimEngine(self._disk, path, SimState(self._load(path))).read() as reader:
+        with SimEngine(self._disk, path, SimState(self._pairs(path))).read() as reader:
             return describe(reader)
 
     def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
         check_cancelled()
         if path in self._disk.states and self._disk.states[path].is_damaged:
             raise Corrupt("state", f"a pair in {path} does not match its checksum")
-        return len(self._load(path).keys)
+        return len(self._pairs(path).keys)
 
-    def _load(self, path: str) -> _Pairs:
-        if path in self._disk.states:
-            return self._disk.states[path].pairs
-        try:
-            file = self._disk.open(f"{path}/{DATA_NAME}")
-        except FileNotFoundError:
-            return _Pairs()
-        try:
-            pairs = msgspec.msgpack.decode(
-                file.pread(file.size(), 0), type=list[tuple[bytes, bytes]]
-            )
-        except msgspec.MsgspecError as error:
-            raise Corrupt("snapshot", f"{path}: {error}") from error
-        values = dict(pairs)
-        return _Pairs(values, sorted(values))
+    def _pairs(self, path: str) -> _Pairs:
+        return self._disk.states[path].pairs

@@ -27,7 +27,7 @@ MEMBERS_MAX = 6
 HOSTS_MAX = 12  # removed members keep running, unaware of their removal
 MIB = 1024 * 1024
 SMALL_VOLUME_ROOM_BYTES = 500_000
-CORRUPTIBLE_PATHS = ("IDENTITY", "wal/", "snap-", "state-")
+CORRUPTIBLE_PATHS = ("IDENTITY", "wal/", "state-")
 SCHEMA_CHANGES = (
     'Register.definition.update({ indexes: { byNumber: { terms: [{ field: ".number" }] } } })',
     "Register.definition.update({ indexes: { byNumber: null } })",

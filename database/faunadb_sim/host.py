@@ -224,7 +224,8 @@ class Process:
             host.scheduler.coverage["commits waited for a checkpoint"] += self.state.is_flushing
             host.later(host.sync_us(), "checkpoint done", partial(host.act, done))
 
-        slow_us = SLOW_CHECKPOINT_US if host.scheduler.occurs(SLOW_CHECKPOINTS) else 0
+        is_slow = host.options.slow_checkpoints and host.scheduler.occurs(SLOW_CHECKPOINTS)
+        slow_us = SLOW_CHECKPOINT_US if is_slow else 0
         host.later(host.sync_us() + slow_us, "checkpoint", store)
 
     def _open_state(self, process: bytes) -> ObservedState:
@@ -477,7 +478,6 @@ class Host:
             expected,
             describe=describe,
             random_bytes=self.scheduler.rng.randbytes,
-            pause=lambda: None,
             limits=LIMITS,
             begin=self._begin_incarnation,
             verify=verify,

@@ -59,7 +59,7 @@ class Options(msgspec.Struct, frozen=True):
     index_builds: float  # of a large collection, which is written meanwhile
     changes: float  # membership changes
     transfers: float  # leadership transfers
-    snapshots: bool
+    slow_checkpoints: bool
     log_entries_kept: int
 
     clients: int
@@ -113,7 +113,7 @@ def generate_options(seed: int) -> Options:
         skew_s=rng.choice([0, 0, 0, 2, -3, 3600, -3600]),
         changes=maybe(0.4, 0.5, 3.0),
         transfers=maybe(0.4, 0.5, 2.0),
-        snapshots=rng.random() < 0.7,
+        slow_checkpoints=rng.random() < 0.7,
         log_entries_kept=rng.choice([0, 5, 50]),
         clients=rng.choice([2, 4, 6]),
         think_ms=rng.choice([2, 10, 30]),

@@ -36,8 +36,6 @@ from faunadb_sim.network import Network
 from faunadb_sim.options import Options
 from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom, Violation
 
-DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
-NEVER_DUE_BYTES = 2**60
 INCOMING_CHECKPOINT_BYTES = 20_000
 WINDOW_BLOCKS = 4
 # Small blocks, so that many writes arrive during a transfer.
@@ -93,12 +91,11 @@ class SimSnapshots:
             now_s=lambda: scheduler.now_us / US_PER_S,
             random_bytes=SimRandom(scheduler).bytes,
             entries_kept=options.log_entries_kept,
-            log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
             sender_limits=SENDER_LIMITS,
         )
         self._retention_bytes = 1000 * options.log_entries_kept
         self._thread = _SnapshotThread(later)
-        self._has_planned_work = False
+        self._is_compacting = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
         directory.incoming.checkpoint_bytes = INCOMING_CHECKPOINT_BYTES
@@ -148,18 +145,9 @@ class SimSnapshots:
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         result = self._policy.tick(applied, may_start=may_start)
-        if result.has_work and not self._has_planned_work:
-            self._has_planned_work = True
-            plan = self._policy.plan_work()
-            if plan.drop_older:
-                self._thread.submit("snapshot drop", 0, self._policy.drop_older)
-            if plan.take:
-                self._submit_take()
-            if plan.compact:
-                steps = self._policy.compact(lambda: False)
-                self._thread.submit("compaction", 0, partial(self._compact, steps))
-            else:
-                self._thread.submit("snapshot work done", 0, self._end_planned_work)
+        if result.may_compact and not self._is_compacting:
+            self._is_compacting = True
+            self._thread.submit("compaction", 0, partial(self._compact, self._policy.compact()))
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -189,7 +177,7 @@ class SimSnapshots:
         step, resume = next(steps, None), partial(self._compact, steps)
         delay_us = self._scheduler.uniform_us(0, 10 * US_PER_MS)
         if step is None:
-            self._end_planned_work()
+            self._is_compacting = False
             return
         if step is Pause.SWITCHED:
             self._scheduler.record(f"m{self._own} compacted its state")
@@ -202,27 +190,6 @@ class SimSnapshots:
     def _remove_old_state(self) -> None:
         remove = partial(self._thread.submit, "old state", US_PER_MS, self._policy.remove_old)
         self.directory.checkpoints.request(remove)
-
-    # ------------------------------------------------------------ taking
-
-    def _end_planned_work(self) -> None:
-        self._has_planned_work = False
-
-    def _submit_take(self) -> None:
-        duration_us = self._scheduler.uniform_us(0, 300 * US_PER_MS)
-        self._thread.submit(
-            "snapshot take", duration_us, self._finish_take, begin=self._policy.begin_take
-        )
-
-    def _finish_take(self) -> None:
-        result = self._policy.finish_take()
-        if result is None:
-            return
-        snapshot = result.snapshot
-        self._scheduler.coverage["snapshot taken"] += snapshot is not None
-        self._scheduler.record(f"m{self._own} took {snapshot.path if snapshot else 'nothing'}")
-        for message in result.corrupt:
-            self._scheduler.record(f"m{self._own} {message}")
 
     # ------------------------------------------------------------ installing
 
@@ -297,7 +264,6 @@ class _Job(NamedTuple):
     label: str
     duration_us: int
     finish: Callable[[], None]
-    begin: Callable[[], bool]
 
 
 class _SnapshotThread:
@@ -308,27 +274,15 @@ class _SnapshotThread:
         self._jobs = deque[_Job]()
         self._is_busy = False
 
-    def submit(
-        self,
-        label: str,
-        duration_us: int,
-        finish: Callable[[], None],
-        *,
-        begin: Callable[[], bool] = lambda: True,
-    ) -> None:
-        """Queue a step that calls `begin` when it starts and `finish` after `duration_us`.
-
-        The step is skipped if `begin` returns False.
-        """
-        self._jobs.append(_Job(label, duration_us, finish, begin))
+    def submit(self, label: str, duration_us: int, finish: Callable[[], None]) -> None:
+        """Queue a step that calls `finish` when it has run for `duration_us`."""
+        self._jobs.append(_Job(label, duration_us, finish))
         self._start_next()
 
     def _start_next(self) -> None:
-        while self._jobs and not self._is_busy:
-            job = self._jobs.popleft()
-            if job.begin():
-                self._is_busy = True
-                self._later(job.duration_us, job.label, partial(self._finish, job))
+        if self._jobs and not self._is_busy:
+            job, self._is_busy = self._jobs.popleft(), True
+            self._later(job.duration_us, job.label, partial(self._finish, job))
 
     def _finish(self, job: _Job) -> None:
         job.finish()

@@ -72,7 +72,7 @@ _RESTORE_PREFIXES = (
     "RESTORED.tmp",
 )
 _CEILING_LEAD_MAX_US = 1_000_000  # the ceiling of a healthy cluster is this far ahead
-_DATA_PREFIXES = ("state-", "snap-", DIRECTORY, CHECKPOINT, "FOUNDING")
+_DATA_PREFIXES = ("state-", DIRECTORY, CHECKPOINT, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
 """Applies archived log entries to a state that contains the backup. Raises `Corrupt`."""

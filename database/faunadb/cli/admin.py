@@ -200,7 +200,7 @@ def _member_nonce(connection: dict[str, Any], member_id: int) -> str:
 def inspect(data_dir: Path, *, summary: bool) -> None:
     """Describe the data directory of a stopped member.
 
-    Prints the identity, log range, configuration and snapshots as JSON. DATA_DIR is not modified.
+    Prints the identity, log range, configuration and checkpoint as JSON. DATA_DIR is not modified.
     """
     from faunadb.cli import inspect_data  # noqa: PLC0415 - keeps --help fast
 

@@ -14,7 +14,6 @@ from faunadb.disk.checkpoint import Checkpoint, read_checkpoint
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
 from faunadb.disk.ports import Description
-from faunadb.disk.snapshots import list_snapshots
 from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import LogScan, scan_log
 from faunadb.disk.wal.writer import WalLimits
@@ -24,7 +23,7 @@ from faunadb.raft.entries import Configuration, EntryKind, decode_configuration
 
 
 def inspect_directory(data_dir: Path) -> dict[str, Any]:
-    """Describe the directory's identity, log, checkpoint and snapshots, under its lock.
+    """Describe the directory's identity, log and checkpoint, under its lock.
 
     Raises `Corrupt` if the IDENTITY file is damaged, `DirectoryInUse` if a member is running, and
     OSError for I/O errors.
@@ -71,10 +70,6 @@ def _lacks_state(checkpoint: dict[str, Any]) -> bool:
 
 
 def _describe(files: Files, identity: Identity) -> dict[str, Any]:
-    snapshots, broken = list_snapshots(files, identity)
-    received = [
-        Description(each.id, each.manifest.configuration) for each in snapshots if each.received
-    ]
     return {
         "state": "member",
         "cluster_id": identity.cluster_id.hex(),
@@ -82,23 +77,13 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
         "nonce": identity.nonce.hex(),
         "incarnation": identity.incarnation,
         "incarnation_salt": identity.incarnation_salt.hex(),
-        **_describe_log(files, identity, received),
-        "snapshots": [
-            {
-                "term": snapshot.id.term,
-                "index": snapshot.id.index,
-                "incarnation": snapshot.manifest.incarnation,
-                "bytes": snapshot.manifest.data_bytes,
-            }
-            for snapshot in snapshots
-        ],
-        "broken_snapshots": broken,
+        **_describe_log(files, identity),
         "segments": [name for name in files.list("wal") if name.endswith(".wal")],
         "states": [name for name in files.list("") if name.startswith("state-")],
     }
 
 
-def _describe_log(files: Files, identity: Identity, received: list[Description]) -> dict[str, Any]:
+def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
     """Describe the log, the checkpoint and the latest configuration, or report the damage.
 
     A member cannot start without its checkpoint record, so damage to it counts as a corrupt log.
@@ -110,7 +95,7 @@ def _describe_log(files: Files, identity: Identity, received: list[Description])
         raise
     except Corrupt as error:
         return {"log": {"corrupt": f"{error.reason}: {error.detail}"}, "configuration": None}
-    newest = max([checkpoint.description, *received], key=lambda state: state.applied.index)
+    newest = checkpoint.description
     configuration = _latest_configuration(scan, newest)
     return {
         "checkpoint": _describe_checkpoint(checkpoint),

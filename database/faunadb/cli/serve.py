@@ -276,16 +276,6 @@ JWKS_ALLOW_OPTION = click.option(
     help="Number of recently written keys to cache for event feeds and streams.",
 )
 @click.option(
-    "--snapshot-log-mib",
-    "snapshot_log_mib",
-    type=click.IntRange(min=1),
-    default=Tuning.snapshot_log_mib,
-    show_default=True,
-    metavar="MIB",
-    help="Least amount of log after which a snapshot is taken. By default it depends on the "
-    "size of the volume.",
-)
-@click.option(
     "--log-retention-mib",
     "log_retention_mib",
     type=click.IntRange(min=0),

@@ -8,7 +8,6 @@
     wal/                  write-ahead log                           wal/
     state-{n}/            LMDB state                                state_dirs.py
     incoming/             a state that is being received            stream/incoming.py
-    snap-{index}-{term}/  snapshots                                 snapshots.py
 
 "Safety rule" refers to docs/internals/safety.md.
 
@@ -29,7 +28,6 @@ from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import Describe, Engine, Engines
 from faunadb.disk.recovery import RecoveryResult, recover
-from faunadb.disk.snapshots import Snapshots
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.blocks import Offer
 from faunadb.disk.stream.incoming import IncomingState
@@ -55,7 +53,7 @@ class ExpectedIdentity(msgspec.Struct, frozen=True):
 
 
 class DataDirectory:
-    """An open data directory: the WAL, the state and the snapshots.
+    """An open data directory: the WAL, the state and its checkpoints.
 
     Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
     """
@@ -68,7 +66,6 @@ class DataDirectory:
         self.wal: Wal = result.wal
         self.state: LiveState = result.state
         self.checkpoints: Checkpointer = result.checkpoints
-        self.snapshots: Snapshots = result.snapshots
         self.notes = result.notes
         self._states: StateDirs = result.states
         self._replaced: list[BuiltState] = []
@@ -154,7 +151,7 @@ class DataDirectory:
         return self.state
 
     def remove_old(self) -> None:
-        """Close and delete the states before that of the checkpoint, and surplus snapshots.
+        """Close and delete the states before that of the checkpoint.
 
         They must have no readers left. This may run on any thread.
         """
@@ -162,7 +159,6 @@ class DataDirectory:
         while self._replaced and self._replaced[0].number < current:
             self._replaced.pop(0).engine.close()
         self._states.remove(lambda other: other < current)
-        self.snapshots.prune()
 
     def invalidate_state(self) -> None:
         """Record that the state is damaged, for the next start. The caller must then exit."""
@@ -192,16 +188,15 @@ def open_data_directory(
     *,
     describe: Describe,
     random_bytes: Callable[[int], bytes],
-    pause: Callable[[], None],
     begin: BeginIncarnation | None = None,
     verify: bool = False,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
     """Open and recover a data directory, or return None if it is empty.
 
-    `random_bytes` generates salts. `pause` sleeps briefly between the steps of a long sync. `begin`
-    creates the first entries of an incarnation that `recover_single` has started. `verify` checks
-    every pair of the checkpoint, which takes time in proportion to the data.
+    `random_bytes` generates salts. `begin` creates the first entries of an incarnation that
+    `recover_single` has started. `verify` checks every pair of the checkpoint, which takes time in
+    proportion to the data.
 
     Raises `Corrupt` (exit code 78) if the directory is damaged or belongs to another member.
     """
@@ -218,7 +213,6 @@ def open_data_directory(
         describe=describe,
         random_bytes=random_bytes,
         limits=limits,
-        pause=pause,
         begin=begin,
         verify=verify,
     )
@@ -267,7 +261,7 @@ def _check_empty(files: Files) -> None:
     data = [
         name
         for name in files.list("")
-        if name in {DIRECTORY, CHECKPOINT} or name.startswith(("state-", "snap-"))
+        if name in {DIRECTORY, CHECKPOINT} or name.startswith("state-")
     ]
     if data:
         raise Corrupt("identity", f"the directory contains {data[0]} but no IDENTITY file")

@@ -24,7 +24,6 @@ ZEROS = bytes(1024 * 1024)
 # Larger files are truncated in steps: freeing 1 GiB at once stalled WAL fsyncs for 0.3 s.
 FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024
 _WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
-_BEGIN_WRITE_OUT = 2  # WRITE only: a later waiting call reports any error
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -65,20 +64,15 @@ class DirectoryFile:
     def fdatasync(self) -> None:
         os.fdatasync(self.fd)
 
-    def begin_write_out(self, length: int, offset: int) -> None:
-        self._sync_range(length, offset, _BEGIN_WRITE_OUT)
-
     def write_out(self, length: int, offset: int) -> None:
         """Wait until a range has been written to the device, to shorten a later fdatasync.
 
         This does not guarantee durability. It does nothing where `sync_file_range` is unavailable.
         """
-        self._sync_range(length, offset, _WRITE_OUT)
-
-    def _sync_range(self, length: int, offset: int, flags: int) -> None:
         if not hasattr(_LIBC, "sync_file_range"):
             return
-        if _LIBC.sync_file_range(self.fd, ctypes.c_int64(offset), ctypes.c_int64(length), flags):
+        extent = ctypes.c_int64(offset), ctypes.c_int64(length)
+        if _LIBC.sync_file_range(self.fd, *extent, _WRITE_OUT):
             code = ctypes.get_errno()
             if code not in {errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM}:
                 raise OSError(code, os.strerror(code))

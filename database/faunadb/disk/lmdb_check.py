@@ -5,7 +5,7 @@ verified keys. On corruption it prints a message to standard error and exits wit
 page crashes the process, the parent sees the signal in the exit status.
 
 Note: the process must not outlive its parent, so it sets a parent-death signal. Its priority is
-low but not the lowest, because writes may be waiting for the snapshot on a busy node.
+low but not the lowest, because a starting member waits for it on a busy node.
 """
 
 import ctypes

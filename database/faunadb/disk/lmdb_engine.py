@@ -44,7 +44,6 @@ from faunadb.disk.lmdb_pages import PageScan
 from faunadb.disk.ports import (
     DATA_NAME,
     PACE_BYTES,
-    CopyAborted,
     Describe,
     Description,
     StateImage,
@@ -59,7 +58,6 @@ CACHED_READERS = 16
 META_PAGES = 2  # one for each of the last two transactions
 LOCK_NAME = "lock.mdb"
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
-GROWTH_BYTES_MIN = 64 << 20  # growth that is always allowed during a copy
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_POLL_S = 0.1  # interval between cancellation checks
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
@@ -171,42 +169,6 @@ class LmdbEngine:
             "readers": int(info["num_readers"]),
             "last_transaction": int(info["last_txnid"]),
         }
-
-    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Write a consistent copy of the committed data to `path`. See `Engine.copy_to`.
-
-        Unlike LMDB's own copy, this does not read through the mapping. With little memory, that
-        would evict the pages that queries need and block the event loop on disk reads. In
-        measurements, it caused a leader election every two seconds.
-        """
-        limit = max(self.data_bytes() * 5 // 4, self.data_bytes() + GROWTH_BYTES_MIN)
-        source = DirectoryFile(os.open(self._root / self.path / DATA_NAME, _READ))
-        target = DirectoryFile(os.open(self._root / path, _WRITE, 0o600))
-        try:
-            write_lock = self._env.begin(write=True)
-            try:
-                reader = self._env.begin()
-                head = source.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
-                size = self.data_bytes()
-            finally:
-                write_lock.abort()
-            try:
-                target.pwrite(head, 0)
-                for start in range(len(head), size, PACE_BYTES):
-                    length = min(PACE_BYTES, size - start)
-                    _copy_range(source, target, start, length)
-                    target.write_out(length, start)
-                    target.drop_cache(length, start)
-                    check_cancelled()
-                    if self.data_bytes() > limit:
-                        raise CopyAborted("the state grew by more than 25% during the copy")
-            finally:
-                reader.abort()
-        except lmdb.Error as error:
-            raise _as_oserror(error) from error
-        finally:
-            source.close()
-            target.close()
 
     def close(self) -> None:
         self._env.close()
@@ -421,18 +383,6 @@ class LmdbEngines:
         return check_in_subprocess(self._root / path, check_cancelled)
 
 
-def _copy_range(source: DirectoryFile, target: DirectoryFile, start: int, length: int) -> None:
-    """Copy a byte range inside the kernel. The range may extend past the end of `source`."""
-    os.lseek(target.fd, start, os.SEEK_SET)
-    end = start + length
-    while start < end:
-        moved = os.sendfile(target.fd, source.fd, start, end - start)
-        if not moved:
-            target.truncate(end)  # pages that LMDB allocated but never wrote or referenced
-            return
-        start += moved
-
-
 def check_integrity(path: Path) -> int:
     """Verify every key of the LMDB copy at `path` and return their number. Raises `Corrupt`.
 
@@ -460,7 +410,7 @@ def check_integrity(path: Path) -> int:
 
 
 def _drop_page_cache(path: Path) -> None:
-    """Evict a snapshot from the page cache, where it would displace the live state."""
+    """Evict a checked file from the page cache, which counts toward the memory limit."""
     file = DirectoryFile(os.open(path, _READ))
     file.drop_cache(0, 0)  # length 0 means the entire file
     file.close()

@@ -1,4 +1,4 @@
-"""The common format of small metadata files such as IDENTITY, CHECKPOINT and MANIFEST.
+"""The common format of small metadata files such as IDENTITY and CHECKPOINT.
 
     file = magic (8 bytes), format version u16, reserved u16, length u32, crc32c u32, MessagePack
 
@@ -22,7 +22,7 @@ _HEAD = struct.Struct("<8sHHI")
 _CRC = struct.Struct("<I")
 FORMAT_VERSION = 3
 _COPY_ALIGNMENT_BYTES = 4096  # the two copies of a redundant marker share no disk block
-MARKER_BYTES_MAX = 64 * 1024 * 1024  # a manifest holds 4 bytes for each MiB of state
+MARKER_BYTES_MAX = 1024 * 1024
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -74,7 +74,7 @@ def decode_redundant_marker(magic: bytes, type_: type[T], block: bytes) -> T:
 
 
 def read_small_file(files: Files, path: str) -> bytes:
-    """Return a file's contents. Raises FileNotFoundError, or `Malformed` if it exceeds 64 MiB."""
+    """Return a file's contents. Raises FileNotFoundError, or `Malformed` if it exceeds 1 MiB."""
     file = files.open(path)
     try:
         size = file.size()

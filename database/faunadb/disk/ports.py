@@ -1,8 +1,7 @@
-"""The storage engine interfaces that recovery and snapshots depend on.
+"""The storage engine interfaces that recovery and checkpoints depend on.
 
 They are implemented by `lmdb_engine` and by the simulator's in-memory engine. An engine has its own
-subdirectory of the data directory and keeps its data in a single file, `data.mdb`. A snapshot is a
-copy of that file, and a state is rebuilt by copying it back.
+subdirectory of the data directory and keeps its data in a single file, `data.mdb`.
 
 Note: an engine's commits are not durable. After a crash, a state may be opened only once it has
 been reverted to a checkpoint (`checkpoint.py`).
@@ -61,13 +60,6 @@ class Pin(Protocol):
 Describe = Callable[[Reader], Description]
 
 
-class CopyAborted(Exception):
-    """A copy was abandoned because the state grew too much or the member is shutting down.
-
-    See safety rule 19 in docs/internals/safety.md.
-    """
-
-
 class Engine(KeyValue, Protocol):
     """An open state database."""
 
@@ -94,14 +86,6 @@ class Engine(KeyValue, Protocol):
 
     def pin(self) -> Pin:
         """Pin the last commit. Call this on the thread that commits."""
-        ...
-
-    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Write a consistent copy of the data to the file `path`, without syncing it.
-
-        `check_cancelled` is called between chunks and may raise to cancel. Raises `CopyAborted` if
-        the data grows by more than a quarter during the copy.
-        """
         ...
 
     def reader_check(self) -> int:

@@ -1,22 +1,20 @@
 """Startup recovery of a data directory (safety rules 14-17 and 20, docs/internals/safety.md).
 
-1. Read the WAL (`wal/scan.py`), the checkpoint and the snapshot manifests.
+1. Read the checkpoint and the WAL (`wal/scan.py`).
 2. Raise `Corrupt` if there is evidence that durable data is missing.
-3. Return the state to its checkpoint. If it is damaged, or the log does not continue it, rebuild it
-   by copying the newest snapshot that verifies. If there is none, continue without a state, which
-   the leader replaces (safety rule 35).
+3. Return the state to its checkpoint. If it is damaged, continue without a state, which the leader
+   replaces (safety rule 35). Only a log that was never compacted can rebuild it.
 4. Take a checkpoint. The last process may have replaced CHECKPOINT without syncing the directory,
    and a power loss would then bring back an earlier checkpoint, which has no pin.
 5. Start a new incarnation if IDENTITY has a later one than the log.
 6. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
    durable before the member acts on it.
 
-Four things prove that a log entry was once durable: the commit index in an earlier frame, the end
-of the log at a clean shutdown, the applied index of the checkpoint, and the index of a snapshot
-that this member took itself.
+Three things prove that a log entry was once durable: the commit index in an earlier frame, the end
+of the log at a clean shutdown, and the applied index of the checkpoint.
 
-Note: a *received* snapshot or checkpoint that is ahead of the log is no such proof. Its
-installation was interrupted before the log recorded it, and recovery completes the installation.
+Note: a *received* checkpoint that is ahead of the log is no such proof. Its installation was
+interrupted before the log recorded it, and recovery completes the installation.
 """
 
 from collections.abc import Callable
@@ -28,16 +26,7 @@ from faunadb.disk.checkpoint import Checkpoint, Checkpointer, read_checkpoint, w
 from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.live_state import LiveState
-from faunadb.disk.ports import DATA_NAME, Describe, Description, Engines
-from faunadb.disk.snapshots import (
-    TAKING,
-    Snapshot,
-    Snapshots,
-    copy_verified,
-    is_snapshot_name,
-    list_snapshots,
-    verified_chunks,
-)
+from faunadb.disk.ports import Describe, Description, Engines
 from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs, state_path
 from faunadb.disk.stream.incoming import remove_incoming
@@ -67,7 +56,6 @@ class RecoveryResult(msgspec.Struct, frozen=True):
     state: LiveState
     checkpoints: Checkpointer
     states: StateDirs
-    snapshots: Snapshots
     notes: tuple[str, ...]
 
 
@@ -79,32 +67,29 @@ def recover(
     describe: Describe,
     random_bytes: Callable[[int], bytes],
     limits: WalLimits,
-    pause: Callable[[], None],
     begin: BeginIncarnation | None,
     verify: bool,
 ) -> RecoveryResult:
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    retained, notes = list_snapshots(files, identity)
+    notes: list[str] = []
     states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
-    rebuild_from = retained[0].id.index if retained else 0
-    scan = scan_log(
-        files, identity, limits, min(checkpoint.description.applied.index, rebuild_from)
-    )
+    scan = scan_log(files, identity, limits, checkpoint.description.applied.index)
     if scan.torn_tail:
         notes.append(scan.torn_tail)
     _remove_temporary_files(files)  # only now that the formats of the other files are known
-    if scan.newest is None and (states.newest() or checkpoint.state or retained):
-        raise Corrupt("log", "the directory contains a state or a snapshot but no log")
-    _check_tail(scan, retained, checkpoint)
-    scan = _finish_installation(scan, retained, checkpoint)
+    if scan.newest is None and (states.newest() or checkpoint.state):
+        raise Corrupt("log", "the directory contains a state but no log")
+    _check_tail(scan, checkpoint)
+    if checkpoint.is_received and not _covers(scan, checkpoint.description.applied):
+        scan = _restart_log(scan, checkpoint.description.applied)
     _check_applied(scan, checkpoint.description.applied)
     wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
     is_recovering = needs_new_incarnation(scan, identity)
     has_peers = not (verify or is_recovering) and _has_other_voters(scan, checkpoint, identity)
     opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
-    state, lost = opener.open(checkpoint, scan, retained, verify=verify)
+    state, lost = opener.open(checkpoint, scan, verify=verify)
     states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
     checkpoints = Checkpointer(
         files,
@@ -129,10 +114,6 @@ def recover(
         checkpoints.request()
     if has_crashed(files):
         clear_crash_marker(files)
-    _remove_unusable_snapshots(files, retained)
-    snapshots = Snapshots(
-        files, engines, identity, describe=describe, retained=retained, pause=pause
-    )
     recovered = Recovered(
         hard_state=scan.hard_state,
         snapshot=_snapshot_meta(description),
@@ -141,7 +122,7 @@ def recover(
         state_applied=description.applied,
         has_state=lost is None,
     )
-    return RecoveryResult(recovered, wal, state, checkpoints, states, snapshots, tuple(notes))
+    return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes))
 
 
 def _snapshot_meta(state: Description) -> SnapshotMeta | None:
@@ -171,32 +152,15 @@ def _remove_temporary_files(files: Files) -> None:
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
-    if TAKING in files.list(""):
-        files.remove(TAKING)
     if has_crashed(files) or files.free_bytes() < last_reserve_bytes(files.total_bytes()):
         remove_incoming(files)
-
-
-def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
-    """Remove every snapshot that is not in `usable`. The state no longer depends on them."""
-    good = {snapshot.path for snapshot in usable}
-    for name in files.list(""):
-        if is_snapshot_name(name) and name not in good:
-            files.remove(name)
-    files.fsync_directory("")
 
 
 # ---------------------------------------------------------------- consistency checks
 
 
-def _check_tail(scan: LogScan, retained: list[Snapshot], checkpoint: Checkpoint) -> None:
-    """Raise `Corrupt` if a snapshot or a clean shutdown proves that the log was longer."""
-    own = [snapshot.id.index for snapshot in retained if not snapshot.received]
-    if own and own[-1] > scan.last_index:
-        raise Corrupt(
-            "tail",
-            f"this member took a snapshot at {own[-1]}, but the log ends at {scan.last_index}",
-        )
+def _check_tail(scan: LogScan, checkpoint: Checkpoint) -> None:
+    """Raise `Corrupt` if a clean shutdown proves that the log was longer."""
     clean = checkpoint.log_end
     if clean is None or scan.newest is None:
         return
@@ -221,34 +185,6 @@ def _check_applied(scan: LogScan, applied: EntryId) -> None:
     known = entry_id_at(scan, applied.index)
     if known is not None and known != applied:
         raise Corrupt("log", f"the state has applied {applied}, but the log holds {known}")
-
-
-def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: list[str]) -> None:
-    """Raise `Corrupt` when entries between the newest snapshot and the log are missing."""
-    first_index = _first_index(scan)
-    if first_index > 1 and (not retained or retained[-1].id.index < first_index - 1):
-        details = "; ".join(notes) or "no snapshot exists"
-        raise Corrupt(
-            "snapshot",
-            f"the log begins at {first_index} and no snapshot covers earlier entries: {details}",
-        )
-
-
-def _finish_installation(
-    scan: LogScan, retained: list[Snapshot], checkpoint: Checkpoint
-) -> LogScan:
-    """Restart the log after a received state whose installation it does not record yet."""
-    if checkpoint.is_received and not _covers(scan, checkpoint.description.applied):
-        scan = _restart_log(scan, checkpoint.description.applied)
-    if not retained or _covers(scan, retained[-1].id):
-        return scan
-    newest = retained[-1]
-    if not newest.received:
-        known = entry_id_at(scan, newest.id.index)
-        raise Corrupt(
-            "snapshot", f"this member took a snapshot at {newest.id}, but the log holds {known}"
-        )
-    return _restart_log(scan, newest.id)
 
 
 def _covers(scan: LogScan, id_: EntryId) -> bool:
@@ -285,7 +221,7 @@ def _restart_log(scan: LogScan, after: EntryId) -> LogScan:
 
 
 class _StateOpener:
-    """Opens the state at its checkpoint, or rebuilds it from the newest snapshot that verifies.
+    """Opens the state at its checkpoint, or an empty one in place of a damaged state.
 
     With `has_peers`, a leader can replace a state that cannot be rebuilt.
     """
@@ -303,17 +239,22 @@ class _StateOpener:
         self._states, self._has_peers = StateDirs(files, engines), has_peers
 
     def open(
-        self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot], *, verify: bool
+        self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool
     ) -> tuple[LiveState, Checkpoint | None]:
         """Return the state and None, or an empty placeholder and the record of the lost state."""
         state = self._resume(checkpoint, scan, verify=verify)
         if isinstance(state, LiveState):
             return state, None
-        if self._can_rebuild(scan, retained):
+        if _first_index(scan) <= 1:
             self._notes += [f"{state}: rebuilding"] if checkpoint.state else []
-            return self._rebuild(checkpoint, scan, retained), None
+            write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
+            number, _ = self._states.prepare()  # first, so that no number is reused
+            self._states.remove(lambda other: other != number)
+            return LiveState(self._states.open(number), number), None
         if checkpoint.description.applied.index < _first_index(scan) - 1:
-            _check_snapshot_meets_log(scan, retained, self._notes)
+            raise Corrupt(
+                "checkpoint", f"the log begins at {_first_index(scan)}, after the checkpoint"
+            )
         if not self._has_peers:
             raise Corrupt(
                 "state",
@@ -347,19 +288,6 @@ class _StateOpener:
             self._notes.append("the previous process found damage, but the checkpoint is intact")
         return state
 
-    def _can_rebuild(self, scan: LogScan, retained: list[Snapshot]) -> bool:
-        """Drop the newest snapshots that do not verify, and return whether the rest suffices."""
-        while retained and retained[-1].id.index >= _first_index(scan) - 1:
-            try:
-                for _ in verified_chunks(self._files, retained[-1]):
-                    pass
-            except Corrupt as error:
-                self._notes.append(str(error))
-                retained.pop()
-            else:
-                return True
-        return _first_index(scan) <= 1
-
     def _open(self, checkpoint: Checkpoint, *, verify: bool) -> LiveState:
         path = state_path(checkpoint.state)
         is_copy = not self._engines.revert(path, checkpoint.image)
@@ -380,30 +308,6 @@ class _StateOpener:
                 machine.verify_hash(b"", None)
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
-
-    def _rebuild(
-        self, checkpoint: Checkpoint, scan: LogScan, retained: list[Snapshot]
-    ) -> LiveState:
-        """Replace the state, and drop the snapshots that do not verify from `retained`."""
-        write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
-        while retained and retained[-1].id.index >= _first_index(scan) - 1:
-            number, path = self._prepare()
-            try:
-                copy_verified(self._files, retained[-1], f"{path}/{DATA_NAME}")
-            except Corrupt as error:
-                self._notes.append(str(error))
-                retained.pop()
-            else:
-                return LiveState(self._states.open(number), number)
-        _check_snapshot_meets_log(scan, retained, self._notes)
-        number, _ = self._prepare()
-        return LiveState(self._states.open(number), number)
-
-    def _prepare(self) -> tuple[int, str]:
-        """Create the next state directory, and only then remove the others: no number is reused."""
-        number, path = self._states.prepare()
-        self._states.remove(lambda other: other != number)
-        return number, path
 
 
 def _first_index(scan: LogScan) -> int:

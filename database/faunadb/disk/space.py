@@ -1,17 +1,18 @@
 """Disk-space accounting: decides which writes fit and how a member gets space back.
 
-A snapshot is deleted only after its replacement is verified, so a volume must hold the state three
-times: the state file, the newest snapshot and the next one. Two limits follow from that (safety
-rule 21 in docs/internals/safety.md):
+Three limits protect a volume (safety rule 21 in docs/internals/safety.md):
 
-- The *data limit* is a little under a third of the volume. Above it, ordinary writes are refused.
-  Only data counts against it. The log, old snapshots and free pages in the state file do not.
-- The *room* is the free space that the next snapshot does not need. When it gets short, the member
-  deletes its older snapshot, takes a snapshot and compacts its log, or compacts its state file. If
-  the room runs out first, writes wait for that work. They are refused only if nothing would help.
+- The *data limit* is 70% of the volume. Above it, ordinary writes are refused. The log and
+  the free pages in the state file do not count against it.
+- The *file limit* is eight ninths of the volume, and the rest belongs to the log. Deleting data
+  first adds tombstones, which split pages. Ordinary writes are therefore also refused if the state
+  would exceed this limit once everything in it was deleted.
+- The *room* is the free space above a last reserve. When it gets short, the member gives up the log
+  that it keeps for others, or compacts its state file. If the room runs out first, writes wait for
+  that work. They are refused only if nothing would help.
 
-A state file can shrink only while the volume has space for its compacted copy. No write may use up
-that space, because deleting data would then never give it back.
+Note: a write is never expected to reuse free pages. A checkpoint may still pin them, and a large
+value needs consecutive ones.
 
 All sizes are in bytes, and all reserves are fractions of the volume. This module does no I/O.
 """
@@ -24,11 +25,9 @@ from faunadb.store.keyspace.ports import PAGE_BYTES
 
 MIB = 1024 * 1024
 SEGMENT_BYTES_MAX = 64 * MIB
-SNAPSHOT_LOG_BYTES = 256 * MIB  # the log that makes a snapshot due, unless the volume is small
-COMPACTION_GAIN_BYTES = 64 * MIB  # the least that an automatic compaction frees, likewise
+COMPACTION_GAIN_BYTES = 64 * MIB  # the least that an unhurried compaction frees on a large volume
 # Deleting a key first adds a tombstone. Space for that is set aside when the key is written.
 TOMBSTONE_BYTES = 64
-COPIES = 3  # the state file, the newest snapshot and the next snapshot
 
 
 def segment_bytes(capacity: int) -> int:
@@ -58,15 +57,18 @@ def data_limit_bytes(capacity: int) -> int:
     """Return how much data a volume may hold before ordinary writes are refused.
 
     >>> [data_limit_bytes(size * MIB) // MIB for size in (128, 2048)]
-    [37, 594]
+    [89, 1433]
     """
-    for_copies = capacity - last_reserve_bytes(capacity) - _log_room_bytes(capacity)
-    return for_copies // COPIES - _overshoot_bytes(capacity)
+    return capacity * 7 // 10
 
 
-def _log_room_bytes(capacity: int) -> int:
-    """Return the space that is left for the log when the data is at its limit."""
-    return capacity // 12
+def volume_bytes(data: int) -> int:
+    """Return the size of the volume whose data limit is `data`."""
+    return data * 10 // 7
+
+
+def _file_limit_bytes(capacity: int) -> int:
+    return capacity * 8 // 9
 
 
 def _overshoot_bytes(capacity: int) -> int:
@@ -92,141 +94,118 @@ class Space(msgspec.Struct, frozen=True, kw_only=True):
     segment: int
     key_bytes: int = 0  # the length of all keys in the state
     request_bytes: int = 0  # the part of `packed` that expires within two minutes
-    snapshot: int = 0  # the newest one
-    older_snapshot: int = 0  # including one that is being deleted
-    copied: int = 0  # already written by the snapshot or compaction in progress
-    log_since_snapshot: int = 0  # what a restart would have to replay
-    log_in_snapshot: int = 0  # segments that only the older snapshot needs
-    log_applied: int = 0  # further segments that a new snapshot would make unnecessary
+    uncopied: int = 0  # what the running compaction has yet to write
+    log_applied: int = 0  # segments that this member does not need after its next checkpoint
     wanted: int = 0  # room that a waiting write or an incoming snapshot needs
-    is_busy: bool = False  # files are being copied or deleted
-    may_snapshot: bool = True  # False if a snapshot would contain nothing new
+    is_busy: bool = False  # a state is being copied or deleted
     may_compact: bool = True  # False for a while after a compaction has failed
 
 
 def room_needed(cost: WriteCost) -> int:
-    """Return the room that writes use up: once in the log and once in each copy of the state."""
-    return (1 + COPIES) * cost.stored
+    """Return the room that writes use up: in the log, in the state and in a copy of the state."""
+    return 3 * cost.stored
 
 
 class SpaceDecision(msgspec.Struct, frozen=True, kw_only=True):
     """The decisions of `admit`."""
 
     space: Space
-    data: int  # what counts against the data limit
+    data: int  # the size of the data, with the tombstones that would delete it
     available: int  # how much more data may be written; 0 while ordinary writes are refused
-    room: int  # negative if the next snapshot does not fit
-    growth_max: int  # how much the files may grow at once, so that a compaction still fits
+    room: int
     deletes: bool
-    is_short: bool  # give up the older snapshot and the log that it needs
+    is_short: bool  # give up the log that is kept for others
     can_reclaim: bool  # there will be more room soon, if a write asks for it
-    snapshot_fits: bool
-    snapshot_due: bool
     compaction_fits: bool
     compaction_due: bool
-    may_wait: bool  # the due work can queue behind that of other members
+    may_wait: bool  # the compaction can queue behind those of other members
 
     def check(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
         """Decide about writes that the measurement does not include yet."""
-        space = self.space
+        space, overshoot = self.space, _overshoot_bytes(self.space.capacity)
         if not (self.deletes if only_deletes else self.available):
             return SpaceVerdict.REFUSED
         data = cost.stored + _tombstone_bytes(cost.pairs, cost.key_bytes)
-        if not only_deletes and data > self.available + _overshoot_bytes(space.capacity):
+        if not only_deletes and data > self.available + overshoot:
             return SpaceVerdict.TOO_LARGE
+        # Deletes are not limited, but their idempotency records must not fill the volume.
+        is_flooded = space.request_bytes > overshoot
+        if only_deletes and is_flooded and space.state.used_bytes > space.capacity * 4 // 5:
+            return SpaceVerdict.THROTTLED
+        return self._check_room(cost, only_deletes=only_deletes)
+
+    def _check_room(self, cost: WriteCost, *, only_deletes: bool) -> SpaceVerdict:
+        space = self.space
         # At worst, each pair lands on a full page of its own, which is copied and split.
-        rewritten = 2 * min(cost.pairs * PAGE_BYTES, space.state.leaf_bytes)
-        growth, spare = 2 * cost.stored + rewritten, space.free - last_reserve_bytes(space.capacity)
-        can_apply = growth <= spare and growth + cost.stored <= self.growth_max
+        growth = 2 * cost.stored + 2 * min(cost.pairs * PAGE_BYTES, space.state.leaf_bytes)
+        # A small write is exempt from the file limit, so that free pages are still used.
+        below_limit = _file_limit_bytes(space.capacity) - space.state.file_bytes
+        if growth > max(below_limit, _overshoot_bytes(space.capacity)):
+            will_shrink = space.is_busy or (self.compaction_fits and _is_compaction_useful(space))
+            return SpaceVerdict.WAIT if will_shrink else SpaceVerdict.TOO_LARGE
+        can_apply = growth + cost.stored <= space.free - last_reserve_bytes(space.capacity)
         if can_apply and room_needed(cost) <= self.room:
             return SpaceVerdict.FITS
         if self.can_reclaim:
             return SpaceVerdict.WAIT
-        if not (can_apply and only_deletes):
-            return SpaceVerdict.TOO_LARGE
-        # Deletes may use the room of the next snapshot, but their idempotency records may not.
-        is_flooded = space.request_bytes > _overshoot_bytes(space.capacity)
-        return SpaceVerdict.THROTTLED if is_flooded else SpaceVerdict.FITS
+        return SpaceVerdict.FITS if can_apply and only_deletes else SpaceVerdict.TOO_LARGE
 
 
-def _snapshot_gain_bytes(space: Space) -> int:
-    """Return the space that a snapshot would free, or 0 if it is not worth taking."""
-    gain = space.log_applied + max(0, space.snapshot - space.state.file_bytes)
-    return gain if gain >= space.capacity // 128 else 0
+def _is_compaction_useful(space: Space) -> bool:
+    """Return whether a compaction frees clearly more than the pages that checkpoints pin."""
+    return space.may_compact and space.state.file_bytes - space.packed >= space.capacity // 32
 
 
-def _compaction_gain_bytes(space: Space) -> int:
-    """Return the space that a compaction would free, or 0 if it is not worth running."""
-    gain = space.state.file_bytes - space.packed
-    return COPIES * gain if gain >= space.capacity // 128 else 0
+def _used_after_deletes(space: Space, tombstones: int) -> int:
+    """Return the pages in use once every key has a tombstone. A split leaves pages half full."""
+    leaves = space.state.leaf_bytes
+    others = space.state.used_bytes - leaves
+    return others + max(leaves, 2 * (max(0, space.packed - others) + tombstones))
 
 
-def admit(
-    space: Space, *, was_refusing: bool = False, log_bytes_min: int | None = None
-) -> SpaceDecision:
-    """Decide which writes are allowed, and whether a snapshot or a compaction is due.
+def admit(space: Space, *, was_refusing: bool = False) -> SpaceDecision:
+    """Decide which writes are allowed, and whether a compaction is due.
 
     After `was_refusing`, ordinary writes resume only with a margin, so that they do not flap.
-    `log_bytes_min` overrides the least amount of log that makes a snapshot due.
     """
     capacity, file = space.capacity, space.state.file_bytes
-    last_reserve = last_reserve_bytes(capacity)
-    spare = space.free - last_reserve - min(space.segment, capacity // 32)
-    for_snapshots = max(0, file - space.copied) + max(0, file - space.snapshot)
-    # The older snapshot cannot be deleted during a copy, because one thread does both.
-    droppable = 0 if space.copied else space.older_snapshot
-    room = min(spare, spare + droppable - for_snapshots)
-    needed = _log_room_bytes(capacity) // 2 + space.wanted
-    is_short = spare - for_snapshots < needed
-    stays_short = room + space.log_in_snapshot < needed
+    last_reserve, overshoot = last_reserve_bytes(capacity), _overshoot_bytes(capacity)
+    room = space.free - last_reserve - min(space.segment, capacity // 32) - space.uncopied
+    needed = capacity // 24 + space.wanted
+    compaction_fits = space.packed + last_reserve // 2 <= space.free + space.log_applied
+    can_compact = compaction_fits and _is_compaction_useful(space)
 
-    copy_max = space.free + space.older_snapshot + space.copied
-    snapshot_fits = file + last_reserve <= copy_max
-    compaction_fits = space.packed + last_reserve // 2 <= copy_max
-    can_snapshot = snapshot_fits and space.may_snapshot
-    can_compact = compaction_fits and space.may_compact
-    snapshot_gain = _snapshot_gain_bytes(space) if can_snapshot else 0
-    compaction_gain = _compaction_gain_bytes(space) if can_compact else 0
-    can_reclaim = space.is_busy or any(
-        (space.older_snapshot, space.log_in_snapshot, snapshot_gain, compaction_gain)
-    )
-
+    tombstones = _tombstone_bytes(space.state.pairs, space.key_bytes)
     # Pages that are less than three quarters full count as if they had been compacted.
     in_use = min(space.state.used_bytes, space.packed * 4 // 3)
-    data = max(in_use, space.packed + _tombstone_bytes(space.state.pairs, space.key_bytes))
-    available = data_limit_bytes(capacity) - data
-    if not can_reclaim:
-        available = min(available, room // (1 + COPIES) - _overshoot_bytes(capacity))
-    if available <= (_overshoot_bytes(capacity) // 2 if was_refusing else 0):
+    data = max(in_use, space.packed + tombstones)
+    after_deletes = _used_after_deletes(space, tombstones)
+    below_file_limit = _file_limit_bytes(capacity) - after_deletes
+    # The factor scales the file limit to about the data limit, so that the two are comparable.
+    available = min(data_limit_bytes(capacity) - data, below_file_limit * 4 // 5)
+    if not (space.is_busy or can_compact):
+        # Fragmentation or other programs' files can use up the space before the data does.
+        spare = room + space.log_applied - capacity // 16
+        available = min(available, spare + file - space.state.used_bytes) if spare > 0 else 0
+    if available <= (overshoot // 2 if was_refusing else 0):
         available = 0
 
-    log_bytes_max = max(log_bytes_min or min(SNAPSHOT_LOG_BYTES, capacity // 16), file // 2)
+    is_urgent = (
+        room + space.log_applied < needed
+        or (space.wanted > 0 and not space.log_applied)  # a write waits for the file to shrink
+        or (not available and after_deletes == space.state.used_bytes)  # the pages are half empty
+    )
     gain_min = min(COMPACTION_GAIN_BYTES, capacity // 32)
-    is_log_long = space.log_since_snapshot > log_bytes_max
-    are_snapshots_large = max(space.snapshot, space.older_snapshot) > 2 * file + gain_min
-    is_mostly_empty = in_use < file // 2 and file - in_use >= gain_min
-    if stays_short and (snapshot_gain or compaction_gain):
-        snapshot_due = snapshot_gain > compaction_gain
-        compaction_due = not snapshot_due
-    else:
-        snapshot_due = can_snapshot and (is_log_long or are_snapshots_large)
-        compaction_due = can_compact and is_mostly_empty
+    is_mostly_empty = in_use < file // 2 and file - in_use >= gain_min and space.may_compact
     return SpaceDecision(
         space=space,
         data=data,
         available=available,
         room=room,
-        # A small write is exempt, so that deletes work on a volume that other files have filled.
-        growth_max=max(
-            copy_max + space.log_in_snapshot - space.packed - last_reserve,
-            _overshoot_bytes(capacity),
-        ),
-        deletes=space.free >= last_reserve or space.is_busy,
-        is_short=is_short,
-        can_reclaim=can_reclaim,
-        snapshot_fits=snapshot_fits,
-        snapshot_due=snapshot_due,
+        deletes=space.free + space.log_applied >= last_reserve or space.is_busy,
+        is_short=room < needed,
+        can_reclaim=space.is_busy or can_compact or space.log_applied > 0,
         compaction_fits=compaction_fits,
-        compaction_due=compaction_due,
-        may_wait=not stays_short and space.log_since_snapshot <= 2 * log_bytes_max,
+        compaction_due=(can_compact and is_urgent) or (compaction_fits and is_mostly_empty),
+        may_wait=not is_urgent,
     )

@@ -79,7 +79,7 @@ class SnapshotService(LocalDisk, Protocol):
     def stage(self) -> SnapshotStage: ...
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        """Start a due snapshot if `may_start`, and return the last index to evict from memory."""
+        """Start a due compaction if `may_start`, and return the last index to evict."""
         ...
 
 
@@ -281,7 +281,7 @@ class Coordinator:
             self._effects.step(DiscardRequested(0))
 
     def _snapshot_and_evict(self) -> None:
-        """Announce the snapshot ticket, start a snapshot if it is granted, and evict entries."""
+        """Announce the ticket, start a compaction if it is granted, and evict entries."""
         scheduler = self._snapshot_scheduler
         ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
         if ticket is not None:

@@ -54,7 +54,6 @@ from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import Reader
 
 BOOTSTRAP_MARKER = "FOUNDING"
-SYNC_PAUSE_S = 0.01
 
 
 class DirectoryOpener:
@@ -105,7 +104,6 @@ class DirectoryOpener:
             expected,
             describe=_describe_if_supported,
             random_bytes=self._random.bytes,
-            pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
             verify=verify,
             limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),

@@ -8,13 +8,13 @@ from contextlib import closing
 from functools import partial
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.space import COPIES, data_limit_bytes
+from faunadb.disk.space import data_limit_bytes, volume_bytes
 from faunadb.net.peers import PeerNetwork
 from faunadb.net.snapshot_transfer import Outcome
 from faunadb.node.admin.models import AdminError, DiskReport, InitRequest, PeerRejectionReport
 from faunadb.node.admin.service import PeerInfo
 from faunadb.ports import Identity
-from faunadb.raft.entries import MemberId, SnapshotMeta
+from faunadb.raft.entries import EntryId, MemberId
 from faunadb.raft.events import SendSnapshot
 from faunadb.raft.state import Restored
 from faunadb.server.bootstrap import DirectoryOpener
@@ -48,12 +48,13 @@ class MemberContext:
             state_bytes=running.directory.engine.data_bytes() if running else 0,
             log_bytes=running.directory.wal.total_bytes() if running else 0,
             total_bytes=files.total_bytes(),
-            available_bytes=COPIES * max(0, available_data_bytes),
+            available_bytes=volume_bytes(available_data_bytes),
             writes=running.node.member.disk_admission.local_level().label if running else "all",
         )
 
-    def newest_snapshot(self) -> SnapshotMeta | None:
-        return self.running.snapshots.newest() if self.running is not None else None
+    def checkpoint(self) -> EntryId | None:
+        running = self.running
+        return running.directory.checkpoints.durable.description.applied if running else None
 
     def refused_by(self) -> tuple[PeerRejectionReport, ...]:
         rejections = self.network.rejections if self.network is not None else {}

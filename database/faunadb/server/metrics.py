@@ -90,7 +90,7 @@ class _Collector:
         yield _gauge("disk_total_bytes", "Size of the data volume.", disk.total_bytes)
         yield _gauge(
             "disk_available_bytes",
-            "Space left before ordinary writes are refused. Each byte of data uses three.",
+            "Space left before ordinary writes are refused, scaled to the volume's size.",
             disk.available_bytes,
         )
         if self._running is not None:
@@ -352,11 +352,6 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "accepting_writes",
         "1 if client writes are enabled and there is disk space for them.",
         member.state.is_open and member.disk_admission.level().label == "all",
-    )
-    yield _gauge(
-        "snapshot_in_progress",
-        "1 while this member is taking a snapshot.",
-        running.snapshots.policy.is_taking,
     )
 
 

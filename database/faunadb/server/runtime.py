@@ -115,7 +115,7 @@ class RunningMember:
             opener.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
-        self.snapshots = self._create_snapshot_manager(settings, transfer)
+        self.snapshots = self._create_snapshot_manager(transfer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = Member(
             identity=identity,
@@ -139,9 +139,7 @@ class RunningMember:
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
-    def _create_snapshot_manager(
-        self, settings: MemberSettings, transfer: Transfer | None
-    ) -> SnapshotManager:
+    def _create_snapshot_manager(self, transfer: Transfer | None) -> SnapshotManager:
         return SnapshotManager(
             self.directory,
             self.files,
@@ -151,7 +149,6 @@ class RunningMember:
             verify_hash=self.state.verify_hash,
             act=self._act,
             on_fatal=self.fatal,
-            log_mib_min=settings.tuning.snapshot_log_mib,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
         )
 

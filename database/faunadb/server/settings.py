@@ -54,7 +54,6 @@ class Tuning:
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
     query_cache_entries: int = 1_000_000
     change_cache_keys: int = 100_000
-    snapshot_log_mib: int | None = None  # None derives it from the size of the volume
     log_retention_mib: int | None = None  # None derives it from the size of the volume
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False

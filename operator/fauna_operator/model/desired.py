@@ -141,7 +141,6 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     query_cache_entries: int | None = None
     change_cache_keys: int | None = None
     log_retention_size: str | None = None
-    snapshot_log_size: str | None = None
     cors_origins: tuple[str, ...] = ()
     jwks_allow: tuple[str, ...] = ()
     console: bool = True

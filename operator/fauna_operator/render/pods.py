@@ -209,7 +209,6 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--shutdown-timeout": server.shutdown_timeout,
     }
     retention = server.log_retention_size
-    log_size = server.snapshot_log_size
     values = {
         "--log-level": server.log_level,
         "--log-format": server.log_format,
@@ -220,7 +219,6 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--change-cache-keys": server.change_cache_keys,
         "--log-retention-mib": quantity(retention) // 2**20 if retention else None,
         "--jwks-allow": ",".join(server.jwks_allow) or None,
-        "--snapshot-log-mib": max(1, quantity(log_size) // 2**20) if log_size else None,
     }
     return {flag: str(value) for flag, value in values.items() if value is not None}
 

@@ -26,8 +26,9 @@ from faunadb.api.headers import Options
 from faunadb.backup import archive_format, manifest
 from faunadb.backup.manifest import Part
 from faunadb.backup.parts import PartWriter, read_part
+from faunadb.disk.checkpoint import Checkpoint
 from faunadb.disk.marker_files import decode_marker, encode_marker
-from faunadb.disk.snapshots import Manifest, decode_manifest, encode_manifest
+from faunadb.disk.ports import Description, StateImage
 from faunadb.disk.stream import blocks
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log
@@ -80,16 +81,8 @@ ENTRY = Entry.make(Term(4), Index(10), EntryKind.DATA, b"payload")
 IDENTITY = Identity(b"c" * 16, MEMBER_ID, b"n" * 16, 1, b"s" * 16, b"k" * 32)
 STATE = HardState(TERM, MEMBER_ID, Index(9))
 REQUEST = RequestId(1_700_000_000_000_000, b"r" * 16)
-MANIFEST = Manifest(
-    b"c" * 16,
-    1,
-    b"s" * 16,
-    ENTRY_ID,
-    CONFIGURATION,
-    ENTRY_ID,
-    2_000_000,
-    b"d" * 32,
-    b"\1\2\3\4\5\6\7\x08",
+CHECKPOINT = Checkpoint(
+    1, StateImage(b"head", 8192, 7), Description(ENTRY_ID, CONFIGURATION, ENTRY_ID)
 )
 PAYLOADS: list[codec.Payload] = [
     codec.Transaction(
@@ -374,20 +367,19 @@ DECODERS = [
         [build_valid_frames(describe_frames((0, b"\0", DATA)))],
         (Corrupt,),
     ),
-    Decoder("snapshot: manifest", decode_manifest, [encode_manifest(MANIFEST)], FILE_ERRORS),
     Decoder(
         "marker file: with valid checksum",
         lambda block: decode_marker(
-            b"FaunaSNP",
-            Manifest,
-            encode_marker(b"FaunaSNP", msgspec.Raw(block)),  # type: ignore[arg-type]
+            b"FaunaCKP",
+            Checkpoint,
+            encode_marker(b"FaunaCKP", msgspec.Raw(block)),  # type: ignore[arg-type]
         ),
-        [msgspec.msgpack.encode(MANIFEST)],
+        [msgspec.msgpack.encode(CHECKPOINT)],
     ),
     Decoder(
         "marker file",
-        partial(decode_marker, b"FaunaSNP", Manifest),
-        [encode_marker(b"FaunaSNP", MANIFEST)],
+        partial(decode_marker, b"FaunaCKP", Checkpoint),
+        [encode_marker(b"FaunaCKP", CHECKPOINT)],
         FILE_ERRORS,
     ),
     Decoder(

@@ -130,7 +130,7 @@ def test_member_listens_on_ipv6_and_applies_its_settings() -> None:
         for name, port in zip(("api", "admin", "peer"), ports, strict=True)
     ]
     settings = ("--log-level=error", "--log-format=json", "--query-timeout=1")
-    caches = ("--query-cache-entries=0", "--change-cache-keys=0", "--snapshot-log-mib=1")
+    caches = ("--query-cache-entries=0", "--change-cache-keys=0")
     with cluster(1, member_addresses=[free], arguments=(*listen, *settings, *caches)) as members:
         (member,) = members.members
         for port in ports:

@@ -33,7 +33,7 @@ FAILURES = int(os.environ.get("MATRIX_FAILURES", "1"))  # rounds
 SEED = int(os.environ.get("MATRIX_SEED", "1"))
 NTH_MAX = 60
 WRITES = 60
-DOCUMENTS = 25  # between snapshots
+DOCUMENTS = 25
 MAY_REFUSE = {
     "identity",
     "checkpoint",
@@ -101,7 +101,7 @@ class SavedDirectories:
 
 @pytest.fixture(scope="module")
 def saved() -> Iterator[SavedDirectories]:
-    """Directories with a WAL, two snapshots and a state. The leader keeps running."""
+    """Directories with a WAL, a checkpoint and a state. The leader keeps running."""
     with (
         tempfile.TemporaryDirectory(dir="/dev/shm", prefix="damage-") as folder,
         cluster(4, formed=False) as members,
@@ -113,8 +113,6 @@ def saved() -> Iterator[SavedDirectories]:
         directories = SavedDirectories(Path(folder), voters)
         for number in range(3):
             directories.write(DOCUMENTS)
-            for member in (directories.clean, directories.killed):
-                assert number == 2 or member.admin("/snapshot?fresh=true").status == 200
             if number == 0:  # so that there is a sealed segment
                 directories.killed.kill()
                 directories.killed.start()

@@ -229,7 +229,6 @@ def recover(tree: Tree, folder: Path) -> RecoveredState:
             None,
             describe=describe,
             random_bytes=os.urandom,
-            pause=lambda: None,
         )
         assert directory is not None
         found = directory.recovered

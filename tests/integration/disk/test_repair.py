@@ -34,8 +34,6 @@ def damage(members: Cluster, member: MemberProcess) -> None:
     stop(member)
     for segment in sorted(member.data_dir.glob("wal/0*.wal"))[:-1]:
         segment.unlink()
-    for snapshot in member.data_dir.glob("snap-*"):
-        shutil.rmtree(snapshot)
     (state,) = member.data_dir.glob("state-*/data.mdb")
     state.write_bytes(state.read_bytes().replace(MARKER.encode(), MARKER.upper().encode()))
     (member.data_dir / "CRASHED").write_text("damage was found")

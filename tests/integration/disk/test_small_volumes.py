@@ -26,7 +26,7 @@ from support.texts import incompressible_text
 pytestmark = [pytest.mark.process, needs_root]
 VOLUME_BYTES = 128 * MIB
 BLOB = incompressible_text(100_000)
-PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on a busy machine
+PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for space on a busy machine
 # A member whose compactions last long enough to be observed.
 SLOW_COMPACTION = f"""
 import runpy
@@ -169,10 +169,10 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
             disks = [member.status()["disk"] for member in members.members]
             return all(disk["free_bytes"] > 0.8 * VOLUME_BYTES for disk in disks)
 
-        wait_until(has_space_back, "the state files, snapshots and logs have shrunk")
+        wait_until(has_space_back, "the state files and logs have shrunk")
         for event in ("disk_space_recovered", "compaction_completed"):
             wait_until(partial(has_logged, event), f"{event} is logged")
-        assert count * len(BLOB) > 30 * MIB
+        assert count * len(BLOB) > 75 * MIB
         assert voters + 1 == len(members.alive)
 
 
@@ -268,10 +268,11 @@ def test_largest_transaction_fits_on_the_smallest_volume(tmp_path: Path, voters:
         leader = members.leader()
         query(leader, 'Collection.create({name: "A"}).name')
         text, blob = "[1, 2].forEach(n => A.create({blob: blob}))", incompressible_text(8_000_000)
-        responses = [query(leader, text, blob=blob) for _ in range(3)]
+        responses = [query(leader, text, blob=blob) for _ in range(6)]
+        statuses = [response.status for response in responses]
 
-        assert [200, 200, 429] == [response.status for response in responses], responses
-        assert "Split it into smaller transactions" in responses[2].body["error"]["message"]
+        assert ([200] * 4, 429) == (statuses[:4], statuses[-1]), responses
+        assert "Split it into smaller transactions" in responses[-1].body["error"]["message"]
         assert query(leader, "A.create({}).id").data
         members.wait_for_catch_up()
         assert voters == len(members.alive)
@@ -360,13 +361,13 @@ def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> Non
 
 
 @pytest.mark.extended
-def test_two_gibibytes_hold_500_mebibytes_of_large_documents(tmp_path: Path) -> None:
+def test_two_gibibytes_hold_1200_mebibytes_of_large_documents(tmp_path: Path) -> None:
     with small_cluster(tmp_path, 1, volume_bytes=2048 * MIB) as members:
         leader = members.leader()
         query(leader, 'Collection.create({name: "A"}).name')
         count = fill(leader, "Set.sequence(0, 10).forEach(n => A.create({b: b}))", b=BLOB)
 
-        assert 10 * count * len(BLOB) >= 500 * MIB
+        assert 10 * count * len(BLOB) >= 1200 * MIB
 
 
 def test_restarts_use_no_log_space(tmp_path: Path) -> None:

@@ -1,7 +1,7 @@
 """A test driver that uses a data directory as a member would, without running Raft.
 
-`StoredMember` writes, applies and takes snapshots through the real storage code, and keeps a model
-of the log alongside. After a crash, `check` compares the recovered log with the model: it must
+`StoredMember` writes, applies and takes checkpoints through the real storage code, and keeps a
+model of the log. After a crash, `check` compares the recovered log with the model: it must
 contain everything that was reported as durable, and nothing that was never written. `Storage` is a
 `StoredMember` on a simulated disk.
 """
@@ -132,7 +132,6 @@ class StoredMember:
             None,
             describe=describe,
             random_bytes=self.random_bytes,
-            pause=lambda: None,
             limits=self._limits,
         )
         assert directory is not None
@@ -223,16 +222,12 @@ class StoredMember:
             self.append(1, commit=last)
         self.apply(last)
 
-    def snapshot(self) -> None:
-        self.opened.snapshots.take(self.opened.engine)
-        self.compact_log()
-
     def checkpoint(self) -> None:
         self.opened.checkpoints.request()
 
     def compact_log(self) -> None:
         self.checkpoint()
-        self.opened.wal.compact(self.opened.snapshots.compaction_index())
+        self.opened.wal.compact(Index(self.applied))
 
     def install_from(self, leader: "StoredMember") -> None:
         """Replace the state with a snapshot of the leader's, if that is ahead of the log."""

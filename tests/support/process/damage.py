@@ -36,8 +36,6 @@ FILE_KINDS = {
     "state": "state-*/data.mdb",
     "lock of the state": "state-*/lock.mdb",
     "checkpoint": "CHECKPOINT",
-    "manifest": "snap-*/MANIFEST",
-    "snapshot": "snap-*/data.mdb",
 }
 DAMAGE_TYPES = ("flip", "tear", "zero", "misplace", "append")
 SECTOR_BYTES, PAGE_BYTES = 512, 4096
@@ -159,7 +157,6 @@ def open_and_scan(folder: Path) -> ProbeResult:
             None,
             describe=describe,
             random_bytes=os.urandom,
-            pause=lambda: None,
         )
         if directory is None:
             return ProbeResult(refused="empty")

@@ -96,13 +96,12 @@ def start_and_stop(folder: Path) -> None:
     with closing(opener.files):
         opened = opener.open()
         assert opened is not None
-        opened[0].snapshots.take(opened[0].engine)
         opened[0].close_cleanly()
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
-    """The directory of a stopped member with a log, a snapshot and a state."""
+    """The directory of a stopped member with a log and a state."""
     restore(tmp_path)
     start_and_stop(tmp_path)
     return tmp_path
@@ -145,7 +144,6 @@ class VersionedFile(NamedTuple):
 VERSIONED_FILES = (
     VersionedFile("IDENTITY", "IDENTITY", marker_files.FORMAT_VERSION, set_marker_version),
     VersionedFile("CHECKPOINT", "CHECKPOINT", marker_files.FORMAT_VERSION, set_marker_version),
-    VersionedFile("snapshot", "snap-*/MANIFEST", marker_files.FORMAT_VERSION, set_marker_version),
     VersionedFile("WAL", "wal/0*.wal", wal_format.FORMAT_VERSION, set_wal_version),
     VersionedFile("state", "state-*", METADATA[0], set_state_version),
 )

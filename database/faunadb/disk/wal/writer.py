@@ -437,11 +437,6 @@ class Wal:
     def segment_bytes(self) -> int:
         return self._limits.segment_bytes
 
-    def bytes_after(self, index: Index) -> int:
-        """Return the total size of the sealed segments that have entries after `index`."""
-        with self._lock:
-            return sum(each.size_bytes for each in self._sealed if each.index_max > index)
-
     def total_bytes(self) -> int:
         """Return the total size of all segments, including the preallocated one."""
         with self._lock:

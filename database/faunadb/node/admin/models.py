@@ -157,7 +157,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     open: bool
     txn_ts: int
     ts_ceiling: int
-    snapshot: PositionReport | None
+    checkpoint: PositionReport | None
     disk: DiskReport
     writes: Writes | None = None  # the writes that the cluster accepts; None except on the leader
     configuration: ConfigurationReport | None

@@ -40,7 +40,7 @@ from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Outcome, Query
 from faunadb.ports import Identity
-from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
+from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 
 CONFIRM_TIMEOUT_S = 1.0  # without a quorum by then, the report omits the configuration
@@ -81,7 +81,7 @@ class ServerContext(Protocol):
 
     def disk(self) -> DiskReport: ...
 
-    def newest_snapshot(self) -> SnapshotMeta | None: ...
+    def checkpoint(self) -> EntryId | None: ...
 
     async def bootstrap(self, request: InitRequest) -> Identity:
         """Create a cluster in the empty directory and start the member. Raises `AdminError`."""
@@ -120,7 +120,7 @@ class MemberAdmin:
         if member.leadership.leader is not None and await self._confirm_leadership():
             committed = self._configuration(member)
         core, state, identity = member.core, member.state, member.identity
-        snapshot = self._server.newest_snapshot()
+        checkpoint = self._server.checkpoint()
         return ClusterReport(
             version=self._startup.version,
             feature_level=FEATURE_LEVEL,
@@ -147,7 +147,7 @@ class MemberAdmin:
             open=state.is_open,
             txn_ts=state.last_ts,
             ts_ceiling=state.ceiling_us,
-            snapshot=PositionReport(snapshot.id.term, snapshot.id.index) if snapshot else None,
+            checkpoint=PositionReport(checkpoint.term, checkpoint.index) if checkpoint else None,
             disk=self._server.disk(),
             writes=None
             if member.leadership.leader is None
@@ -325,7 +325,7 @@ class MemberAdmin:
         """Reject requests during recovery, so that a member with data never appears to be empty."""
         if self.recovering:
             raise AdminError(
-                "unavailable", "the state is being rebuilt from snapshot and log; retry later"
+                "unavailable", "the member is recovering its data directory; retry later"
             )
 
     def _waiting_report(self) -> ClusterReport:
@@ -351,7 +351,7 @@ class MemberAdmin:
             open=False,
             txn_ts=0,
             ts_ceiling=0,
-            snapshot=None,
+            checkpoint=None,
             disk=self._server.disk(),
             configuration=None,
             members=None,

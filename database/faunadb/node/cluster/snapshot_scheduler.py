@@ -1,29 +1,29 @@
-"""Scheduling of snapshots, one voter at a time, and of evictions from the in-memory log.
+"""Scheduling of state compactions, one voter at a time, and of evictions from the in-memory log.
 
-All voters apply the same log, so their snapshots become due together. Taking them at once would
+All voters apply the same log, so their compactions become due together. Running them at once would
 load the disks of a majority and delay commits (safety rule 21 in `docs/internals/safety.md`). A
-member with a snapshot due takes a ticket higher than any it has seen and announces it every second.
+member with one due takes a ticket higher than any it has seen and announces it every second.
 The lowest (ticket, member ID) goes first, as in Lamport's bakery algorithm (1974).
 
 Note: this is an optimization, and correctness never depends on it. Members that cannot reach each
-other take snapshots concurrently, and every wait has a time limit.
+other compact concurrently, and every wait has a time limit.
 """
 
 from enum import Enum, auto
 
 from faunadb.raft.entries import Configuration, Index, MemberId
 
-GRANTED = 0  # the ticket of a member that may take its snapshot; lower than all others
+GRANTED = 0  # the ticket of a member that may compact its state; lower than all others
 PROPAGATION_S = 0.5  # time allowed for a ticket to reach the other voters
 TICKET_TTL_S = 2.5  # a ticket expires unless it is announced again
-WAIT_S_MAX = 1800.0  # the longest wait, in case another member's snapshot hangs
+WAIT_S_MAX = 1800.0  # the longest wait, in case another member's compaction hangs
 # Check for entries to evict early once this many bytes were applied. A member that is catching up
 # can apply 100 MB between two regular checks.
 EVICT_EVERY_BYTES = 4 * 1024 * 1024
 
 
 class SnapshotStage(Enum):
-    """The progress of a member's next snapshot or state compaction, which share one queue."""
+    """The progress of a member's next state compaction."""
 
     IDLE = auto()
     DUE = auto()
@@ -31,7 +31,7 @@ class SnapshotStage(Enum):
 
 
 class SnapshotScheduler:
-    """One member's view of the snapshot queue. Times are seconds on its monotonic clock."""
+    """One member's view of the compaction queue. Times are seconds on its monotonic clock."""
 
     def __init__(self, own: MemberId) -> None:
         self._own_id = own
@@ -45,7 +45,7 @@ class SnapshotScheduler:
         self._peer_tickets[member] = (ticket, now_s)
 
     def ticket(self, stage: SnapshotStage, now_s: float) -> int | None:
-        """Return the ticket to announce: `GRANTED` if a snapshot may run, None if none is due."""
+        """Return the ticket to announce: `GRANTED` if a compaction may run, or None."""
         self._peer_tickets = {
             member: seen
             for member, seen in self._peer_tickets.items()
@@ -61,7 +61,7 @@ class SnapshotScheduler:
         )
         if now_s - taken_s < (PROPAGATION_S if is_first else WAIT_S_MAX):
             return own
-        self._own_ticket = None  # if the snapshot fails, queue again behind the others
+        self._own_ticket = None  # if the compaction fails, queue again behind the others
         return GRANTED
 
     def ticket_recipients(self, configuration: Configuration) -> list[MemberId]:

@@ -1,4 +1,4 @@
-"""Background tasks that take, send and install snapshots, and compact and scrub the state.
+"""Background tasks that send and install snapshots, and compact and scrub the state.
 
 `SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
 steps (copying, receiving, verifying) on one dedicated thread, so they never overlap and never block
@@ -60,10 +60,8 @@ class SnapshotManager:
         verify_hash: VerifyHash,
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
-        log_mib_min: int | None = None,
         log_memory_bytes: int = LOG_MEMORY_BYTES,
     ) -> None:
-        log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
         self.policy = SnapshotPolicy(
             directory,
             files,
@@ -71,7 +69,6 @@ class SnapshotManager:
             now_s=time.monotonic,
             random_bytes=os.urandom,
             memory_bytes=log_memory_bytes,
-            log_bytes_min=log_bytes_min,
         )
         self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
         self._directory = directory
@@ -83,8 +80,7 @@ class SnapshotManager:
         self.scrubber.on_completed = partial(act, directory.checkpoints.clear_suspicion)
         if directory.checkpoints.is_suspect:
             self.scrubber.hurry()
-        self._has_work = asyncio.Event()
-        self._take_requests: list[asyncio.Future[bool]] = []
+        self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
         # Installs and discards, in order. Raft limits their number.
         self._replacements = asyncio.Queue[Callable[[], Awaitable[None]]]()
@@ -117,10 +113,10 @@ class SnapshotManager:
         return self.policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        """Start pending snapshot work. Return the last index that may leave the in-memory log."""
+        """Start a due compaction. Return the last index that may leave the in-memory log."""
         result = self.policy.tick(applied, may_start=may_start)
-        if result.has_work:
-            self._has_work.set()
+        if result.may_compact:
+            self._may_compact.set()
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -148,11 +144,6 @@ class SnapshotManager:
         """Run `work` on the snapshot thread."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
-    def newest(self) -> SnapshotMeta | None:
-        """Return the metadata of the newest retained snapshot, if there is one."""
-        snapshot = self._directory.snapshots.newest()
-        return snapshot.meta if snapshot is not None else None
-
     async def read_state(self, work: Callable[[Reader], None]) -> None:
         """Run `work` on the snapshot thread, where the state cannot be closed under it."""
 
@@ -162,17 +153,6 @@ class SnapshotManager:
 
         await self.run_blocking(read)
 
-    async def take_now(self) -> bool:
-        """Take a snapshot of the applied state, unless the newest one is already up to date.
-
-        Return False if disk space is too low, the state grew too fast to be copied, or a received
-        snapshot is being installed.
-        """
-        request: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        self._take_requests.append(request)
-        self._has_work.set()
-        return await request
-
     # ------------------------------------------------------------ background tasks
 
     async def run(self) -> None:
@@ -181,7 +161,7 @@ class SnapshotManager:
         try:
             async with asyncio.TaskGroup() as group:
                 for work in (
-                    self._take_loop(loop),
+                    self._compact_loop(loop),
                     self._send_loop(),
                     self._replace_loop(loop),
                     self._expire_loop(),
@@ -189,32 +169,18 @@ class SnapshotManager:
                 ):
                     group.create_task(self._report_fatal_errors(work))
         finally:
-            self._directory.snapshots.stop()
             self._directory.state.abort_senders("the sender is shutting down")
             self.block_reader.close()
             self._executor.shutdown(wait=True)
 
-    async def _take_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _compact_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            await self._has_work.wait()
-            self._has_work.clear()
-            requests, self._take_requests = self._take_requests, []
-            plan, result = self.policy.plan_work(requested=bool(requests)), None
-            if plan.drop_older:
-                await loop.run_in_executor(self._executor, self.policy.drop_older)
-            if plan.take:
-                result = await loop.run_in_executor(self._executor, self.policy.take)
-            if plan.compact:
-                await self._compact(loop)
-            for request in requests:
-                if not request.done():
-                    request.set_result(result is not None)
-            if not self._take_requests:
-                # Ticks during the work saw stale sizes. Let the next tick decide again.
-                self._has_work.clear()
+            await self._may_compact.wait()
+            await self._compact(loop)
+            self._may_compact.clear()
 
     async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
-        for step in self.policy.compact(lambda: bool(self._take_requests)):
+        for step in self.policy.compact():
             if step is Pause.YIELD:
                 await asyncio.sleep(COMPACTION_PAUSE_S)
             elif step is Pause.SWITCHED:

@@ -1,12 +1,11 @@
-"""Snapshot policy: when a member takes, drops and installs snapshots, and compacts its log.
+"""Snapshot policy: when a member compacts its log and its state, and how it installs snapshots.
 
 `SnapshotPolicy` holds the decisions and the state behind them. It is synchronous and uses no
 threads, event loop or clock, so the same code can run under the simulator. The driver
 (`SnapshotManager` in the server) decides where and when each step runs:
 
-    take      `tick` reports pending work -> `plan_work` -> `drop_older` -> `take`
-    compact   `tick` reports pending work -> `plan_work` -> the steps of `compact`
-              -> a checkpoint -> `remove_old`
+    compact   `tick` reports that it may start -> the steps of `compact` -> a checkpoint
+              -> `remove_old`
     send      `outgoing.open` -> the blocks -> `Transfer.close`
     install   `begin_install` -> `DataDirectory.adopt_incoming` -> `commit_install`
               -> the WAL persists the restart record -> `end_install` -> a checkpoint
@@ -16,20 +15,16 @@ threads, event loop or clock, so the same code can run under the simulator. The 
 The member can crash after any install step. The order of the steps keeps the data directory
 recoverable (safety rule 17 in `docs/internals/safety.md`).
 
-Invariants: `drop_older`, `take`, `finish_take` and `remove_old` block on disk I/O.
-They may run on another thread, but only one at a time. All other methods run on the member's event
-loop.
+Invariants: `remove_old` blocks on disk I/O and may run on another thread. All other methods run on
+the member's event loop.
 """
 
-import errno
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
 from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
@@ -57,24 +52,7 @@ class TickResult:
     """The outcome of `SnapshotPolicy.tick`."""
 
     evict_through: Index  # entries up to this index may leave the in-memory log
-    has_work: bool  # the driver should call `plan_work` soon
-
-
-@dataclass(frozen=True)
-class WorkPlan:
-    """The blocking steps to run next, in the order of the fields."""
-
-    drop_older: bool = False
-    take: bool = False
-    compact: bool = False  # never together with `take`
-
-
-@dataclass(frozen=True)
-class TakeResult:
-    """The outcome of a successful `SnapshotPolicy.take`."""
-
-    snapshot: Snapshot | None  # None if the newest snapshot was already up to date
-    corrupt: tuple[str, ...]  # one message for each retained snapshot that failed verification
+    may_compact: bool  # the driver should run `compact` soon, unless it is running
 
 
 @dataclass
@@ -90,9 +68,8 @@ class Install:
 class SnapshotPolicy:
     """The snapshot decisions of one member, for one process lifetime.
 
-    `entries_kept` and `memory_bytes` limit the applied entries that stay in memory. `log_bytes_min`
-    is the least amount of log that makes a snapshot due, which by default depends on the volume.
-    They and `sender_limits` can be lowered for small test workloads.
+    `entries_kept` and `memory_bytes` limit the applied entries that stay in memory. They and
+    `sender_limits` can be lowered for small test workloads.
     """
 
     def __init__(
@@ -105,64 +82,41 @@ class SnapshotPolicy:
         random_bytes: Callable[[int], bytes],
         entries_kept: int = LOG_ENTRIES_KEPT,
         memory_bytes: int = LOG_MEMORY_BYTES,
-        log_bytes_min: int | None = None,
         sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
         self._directory, self._files, self._log = directory, files, log
-        self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
-        self._memory_bytes = memory_bytes
+        self._entries_kept, self._memory_bytes = entries_kept, memory_bytes
         self.admission: SpaceDecision | None = None  # None until the first tick
         self.installing: Install | None = None
         self.retention: LogRetention | None = None  # None keeps no log for others
         self._install_count = 0
-        self._is_taking = False
-        self._may_start = False  # the due work may run now
-        self._is_dropping = False
         self._has_old_state = False  # a replaced state has not been deleted yet
         self.compactor = Compactor(directory, sender_limits)
         self.outgoing = OutgoingTransfers(directory.state, sender_limits, now_s, random_bytes)
         self.replacement = StateReplacement(directory, now_s)
         self._compaction_pause_ticks = 0
         self._wanted_bytes = 0  # the room that writes have asked for since the last tick
-        entries, applied = directory.recovered.entries, directory.recovered.state_applied
-        self._compacted_through = Index(entries[0].index - 1) if entries else applied.index
-        # The state's `written_bytes` when the newest snapshot was taken.
-        self._snapshot_written_bytes = -self._inherited_log_bytes()
         # Samples of (applied index, `written_bytes` at that index), oldest first.
         self._samples = deque[tuple[Index, int]]([(Index(0), 0)])
-
-    def _inherited_log_bytes(self) -> int:
-        """Return the size of the log that earlier processes wrote after the newest snapshot.
-
-        Without it, a member that restarts often would never take a snapshot or compact its log.
-        """
-        newest = self._directory.snapshots.newest()
-        return self._directory.wal.bytes_after(newest.id.index if newest else Index(0))
 
     # ------------------------------------------------------------ periodic decisions
 
     @property
     def stage(self) -> SnapshotStage:
-        """Whether a snapshot or a compaction is in progress, due, or neither."""
-        if self._is_taking or self.compactor.is_running:
+        """Whether a compaction is in progress, due, or neither."""
+        if self.compactor.is_running:
             return SnapshotStage.TAKING
-        is_due = self._is_snapshot_due() or self._is_compaction_due()
-        return SnapshotStage.DUE if is_due else SnapshotStage.IDLE
-
-    @property
-    def is_taking(self) -> bool:
-        return self._is_taking
+        return SnapshotStage.DUE if self._is_compaction_due() else SnapshotStage.IDLE
 
     def tick(self, applied: Index, *, may_start: bool) -> TickResult:
-        """Measure the disk, compact the WAL, and report whether blocking work is pending.
+        """Measure the disk, compact the WAL, and report whether a compaction may start.
 
-        `may_start` is the snapshot scheduler's permission. Due work starts without it if the log
-        is too long or disk space is too short to wait.
+        `may_start` is the scheduler's permission. A due compaction starts without it if disk space
+        is too short to wait.
         """
         admission = self.admission = admit(
             self._measure(applied),
             was_refusing=not self.may_write(only_deletes=False),
-            log_bytes_min=self._log_bytes_min,
         )
         self._wanted_bytes = self._directory.incoming.refused_bytes = 0
         self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
@@ -175,9 +129,8 @@ class SnapshotPolicy:
                 f"the new state file needs {admission.space.packed} bytes, but only "
                 f"{admission.space.free} are free; expand the volume or delete data"
             )
-        is_due = self._is_snapshot_due() or self._is_compaction_due()
-        self._may_start = is_due and (may_start or not admission.may_wait)
-        return TickResult(self._evict_through(applied), self._may_start or self._must_drop_older())
+        may_compact = self._is_compaction_due() and (may_start or not admission.may_wait)
+        return TickResult(self._evict_through(applied), may_compact)
 
     def may_write(self, *, only_deletes: bool) -> bool:
         """Return whether the volume has space for deletes or for all writes (safety rule 21)."""
@@ -212,12 +165,11 @@ class SnapshotPolicy:
         return has_senders and (self.outgoing.are_behind or self.compactor.is_behind)
 
     def _compact_log(self, applied: Index, admission: SpaceDecision) -> None:
-        snapshots = self._directory.snapshots
-        through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))
         checkpoints = self._directory.checkpoints
-        if through > (durable := checkpoints.durable.description.applied.index):
+        through = min(applied, checkpoints.durable.description.applied.index)
+        unlocked_bytes = admission.space.log_applied - self._directory.wal.removable_bytes(through)
+        if admission.is_short and unlocked_bytes > 0:
             checkpoints.request_if_changed()
-            through = durable
         if (sent := self.outgoing.installing_index) is not None:
             # The receiver needs the entries after its snapshot. If space is short, writes wait
             # until it has installed the snapshot or the transfer has timed out.
@@ -225,83 +177,47 @@ class SnapshotPolicy:
         if self.retention is not None:
             through = self.retention.compaction_index(through, is_short=admission.is_short)
         if through:
-            self._compacted_through = max(self._compacted_through, through)
             self._log.compact(through)
-
-    def _is_snapshot_due(self) -> bool:
-        admission, snapshots = self.admission, self._directory.snapshots
-        if admission is None or (admission.is_short and self._directory.incoming.is_receiving):
-            return False
-        if not self._directory.has_state:
-            return False
-        newest = snapshots.newest()
-        # A corrupt snapshot was discarded, and the log before it is gone.
-        has_gap = (newest.id.index if newest else 0) < self._compacted_through
-        return admission.snapshot_due or (has_gap and admission.snapshot_fits)
 
     def _is_compaction_due(self) -> bool:
         admission = self.admission
         if admission is None or admission.space.is_busy or not self._directory.has_state:
             return False
         is_requested = self.compactor.is_requested and admission.compaction_fits
-        return admission.compaction_due or (is_requested and not self._is_snapshot_urgent())
-
-    def _is_snapshot_urgent(self) -> bool:
-        admission = self.admission
-        assert admission is not None
-        return admission.is_short and admission.snapshot_due and not admission.compaction_due
-
-    def _must_drop_older(self) -> bool:
-        """Return whether space is short and the log cannot be compacted to the newest snapshot."""
-        snapshots = self._directory.snapshots
-        newest = snapshots.newest()
-        if self.admission is None or not self.admission.is_short or self.installing:
-            return False
-        through = snapshots.compaction_index(keep_fallback=False)
-        return newest is not None and through < newest.id.index
+        return admission.compaction_due or is_requested
 
     def _measure(self, applied: Index) -> Space:
-        directory, snapshots, wal = self._directory, self._directory.snapshots, self._directory.wal
+        directory, wal = self._directory, self._directory.wal
         # Read these before `free`, so that a file that is deleted in between is not missed.
         is_busy = any(
             (
-                self.stage is SnapshotStage.TAKING,
-                self._is_dropping,
+                self.compactor.is_running,
                 self._has_old_state,
                 self.installing,
                 directory.incoming.is_receiving,
             )
         )
-        older_bytes, newest = snapshots.older_bytes(), snapshots.newest()
-        snapshot_index = newest.id.index if newest else Index(0)
-        snapshot_bytes = newest.manifest.data_bytes if newest else 0
+        log_applied = wal.removable_bytes(applied)
         free, usage = self._files.free_bytes(), directory.engine.usage()
-        capacity = free + usage.file_bytes + snapshot_bytes + older_bytes + wal.total_bytes()
+        capacity = free + usage.file_bytes + wal.total_bytes()
         if self.admission is not None and is_busy:
-            # Files that are being written or deleted are missing from the sum, or counted twice.
-            capacity = max(self.admission.space.capacity, capacity - older_bytes)
-        log_in_snapshot = wal.removable_bytes(min(applied, snapshot_index)) if newest else 0
-        log_applied = wal.removable_bytes(applied) - log_in_snapshot
-        written = directory.state.written_bytes() - self._snapshot_written_bytes
+            # A state that is being written or deleted is missing from the sum.
+            capacity = max(self.admission.space.capacity, capacity)
+        packed, copied = self.compactor.packed_bytes(), self.compactor.copied_bytes()
         with directory.engine.read() as reader:
             metadata = read_metadata(reader)
         return Space(
             capacity=capacity,
             free=free,
             state=usage,
-            packed=self.compactor.packed_bytes(),
+            packed=packed,
             segment=wal.segment_bytes,
             key_bytes=metadata.key_bytes,
             request_bytes=metadata.request_bytes,
-            snapshot=snapshot_bytes,
-            older_snapshot=older_bytes,
-            copied=snapshots.copied_bytes() if self._is_taking else self.compactor.copied_bytes(),
-            log_since_snapshot=max(written, log_applied),
-            log_in_snapshot=log_in_snapshot,
+            uncopied=max(0, packed - copied) if copied else 0,
             log_applied=log_applied,
             wanted=max(self._wanted_bytes, directory.incoming.refused_bytes),
             is_busy=is_busy,
-            may_snapshot=applied > snapshot_index,
             may_compact=not self._compaction_pause_ticks,
         )
 
@@ -316,90 +232,23 @@ class SnapshotPolicy:
         by_size = index if written - written_at_index >= self._memory_bytes else 0
         return Index(max(0, applied - self._entries_kept, by_size))
 
-    # ------------------------------------------------------------ taking
-
-    def plan_work(self, *, requested: bool = False) -> WorkPlan:
-        """Return the steps that the last tick calls for.
-
-        `requested` adds a snapshot that is not due, provided that the disk has space for it.
-        """
-        admission = self.admission
-        if admission is None:
-            return WorkPlan(take=requested)
-        compact = self._may_start and self._is_compaction_due() and not requested
-        take = self._may_start and self._is_snapshot_due() and not compact
-        take = take or (requested and admission.snapshot_fits)
-        self._may_start, self._is_dropping = False, self._must_drop_older()
-        return WorkPlan(self._is_dropping, take, compact)
-
-    def drop_older(self) -> None:
-        """Verify the retained snapshots, and remove all but the newest to free disk space."""
-        try:
-            self._directory.snapshots.drop_older()
-        finally:
-            self._is_dropping = False
-
-    def take(self) -> TakeResult | None:
-        """Run `begin_take` and `finish_take`. Return None if either of them gives up."""
-        return self.finish_take() if self.begin_take() else None
-
-    def begin_take(self) -> bool:
-        """Enter the `TAKING` stage. Return False if an install is about to replace the state."""
-        if self.installing or not self._directory.has_state:
-            return False
-        self._is_taking = True
-        return True
-
-    def finish_take(self) -> TakeResult | None:
-        """Copy the state, verify and prune the retained snapshots, and leave the `TAKING` stage.
-
-        Return None if the copy was aborted or the disk filled up. The snapshot then remains due.
-        Raises `Corrupt` if the copy fails verification, and OSError for other I/O errors.
-        """
-        try:
-            return self._copy_and_verify()
-        finally:
-            self._is_taking = False
-
-    def _copy_and_verify(self) -> TakeResult | None:
-        snapshots, engine = self._directory.snapshots, self._directory.engine
-        written = self._directory.state.written_bytes()
-        try:
-            snapshot = snapshots.take(engine)
-        except CopyAborted:
-            if not snapshots.is_stopping:  # during shutdown, leave the cleanup to the next start
-                snapshots.discard_partial()
-            return None
-        except OSError as error:
-            if error.errno != errno.ENOSPC:
-                raise
-            snapshots.discard_partial()
-            return None
-        self._snapshot_written_bytes = written
-        corrupt = snapshots.verify_all()
-        snapshots.prune()
-        return TakeResult(snapshot, tuple(corrupt))
-
     # ------------------------------------------------------------ compacting
 
-    def compact(self, is_snapshot_wanted: Callable[[], bool]) -> Iterator[Step]:
+    def compact(self) -> Iterator[Step]:
         """Yield the steps of a compaction. After `Pause.SWITCHED`, the driver calls `remove_old`.
 
-        The compaction gives way to an install, and to a snapshot that is requested or urgent.
+        The compaction gives way to an install.
         """
         install_count = self._install_count
 
         def is_cancelled() -> bool:
-            is_installing = bool(self.installing) or self._install_count != install_count
-            return is_installing or is_snapshot_wanted() or self._is_snapshot_urgent()
+            return bool(self.installing) or self._install_count != install_count
 
         if is_cancelled():
             return
         for step in self.compactor.run(is_cancelled):
             self._has_old_state |= step is Pause.SWITCHED
             yield step
-            if self._must_drop_older():
-                yield self.drop_older
         if self.compactor.error:
             self._compaction_pause_ticks = COMPACTION_RETRY_TICKS
 
@@ -438,11 +287,8 @@ class SnapshotPolicy:
         assert install is not None
         assert install.built is not None
         on_swapped(self._directory.end_install(install.built))
-        self._snapshot_written_bytes = self._directory.state.written_bytes()
         self._has_old_state = True
         self.replacement.reset()
-        if not install.keeps_log:
-            self._compacted_through = install.id.index
         install.done()
 
     def discard(self, empty: BuiltState, on_swapped: Callable[[KeyValue], None]) -> None:

@@ -50,9 +50,8 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with engine.write() as writer:  # more than one batch
         writer.put_many([(b"dx%d" % n, b"\x00") for n in range(2)])
         writer.delete_many([b"dx%d" % n for n in range(2)])
-    engine.copy_to("copy.mdb", lambda: None)
     engine.close()
-    return folder / "copy.mdb"
+    return (folder / "data.mdb").rename(folder / "copy.mdb")
 
 
 def no_progress() -> Progress:
@@ -300,8 +299,8 @@ def test_snapshot_with_wrong_state_hash_is_rejected(copy: Path, tmp_path: Path) 
     apply_log(engine, LOG)
     with engine.write() as writer:
         writer.put_many([(keys.document_prefix(0, 1024, 7) + b"12345678", b"\x00")])
-    engine.copy_to("bad.mdb", lambda: None)
     engine.close()
+    (tmp_path / "data.mdb").rename(tmp_path / "bad.mdb")
     objects = FolderObjectStore(tmp_path / "store")
     with pytest.raises(Corrupt) as caught:
         make_backup(options(tmp_path / "bad.mdb", tmp_path), context(objects))

@@ -146,12 +146,10 @@ def test_copy_is_read_in_batches_without_state_metadata() -> None:
         (b"r1", b"z"),
         (b"s", b""),
     ]
-    disk.make_directory("from")
     disk.make_directory("copy")
-    engine = engines.open("from")
+    engine = engines.open("copy")
     with engine.write() as writer:
         writer.put_many(pairs)
-    engine.copy_to("copy/data.mdb", lambda: None)
     batches = list(iter_copy_pairs(engines, "copy"))
 
     assert [pair for pair in pairs if not pair[0].startswith(b"m")] == [

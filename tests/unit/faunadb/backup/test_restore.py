@@ -99,7 +99,6 @@ def open_member(files: Files, engines: Engines) -> DataDirectory | None:
         expected,
         describe=describe,
         random_bytes=Random(7).randbytes,
-        pause=lambda: None,
         limits=LIMITS,
     )
 
@@ -257,7 +256,7 @@ def test_restore_does_not_overwrite_a_bootstrapped_member() -> None:
         make_restorer(disk, SimEngines(disk)).find_completed()
 
 
-@pytest.mark.parametrize("name", ["wal", "state-1", "snap-5-1"])
+@pytest.mark.parametrize("name", ["wal", "state-1", "CHECKPOINT"])
 def test_restore_does_not_delete_data_it_did_not_write(name: str) -> None:
     """A directory that lost its IDENTITY file may hold data that is still needed."""
     disk = SimDisk(Random(1))

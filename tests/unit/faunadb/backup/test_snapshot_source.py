@@ -85,7 +85,7 @@ def report(member: int, **overrides: Any) -> ClusterReport:
             "open": True,
             "txn_ts": 5,
             "ts_ceiling": 6,
-            "snapshot": None,
+            "checkpoint": None,
             "disk": DiskReport(1, 1, 1, 1, 1, "all"),
             "configuration": None,
             "members": None,

@@ -31,7 +31,7 @@ def member(tmp_path: Path) -> Iterator[StoredMember]:
     member.vote()
     member.append(5)
     member.commit_and_apply()
-    member.snapshot()
+    member.compact_log()
     member.append(5)
     member.commit_and_apply()
     member.crash()

@@ -104,7 +104,6 @@ def test_workload_rolls_compacts_and_installs() -> None:
     assert any(step.startswith("remove wal/") for step in operations)
     assert any(step.startswith("rename incoming") for step in operations)
     assert any(step.startswith("remove state-1") for step in operations)
-    assert any(step.startswith("remove snap-") for step in operations)
 
 
 def test_preallocation_does_not_use_the_last_reserve() -> None:

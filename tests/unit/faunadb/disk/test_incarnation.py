@@ -8,7 +8,6 @@ import errno
 import os
 from random import Random
 
-import msgspec
 import pytest
 
 from faunadb.disk.directory import (
@@ -19,7 +18,6 @@ from faunadb.disk.directory import (
 )
 from faunadb.disk.identity import read_identity
 from faunadb.disk.incarnation import BeginIncarnation
-from faunadb.disk.snapshots import Manifest, encode_manifest
 from faunadb.disk.stream.blocks import Offer
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Identity
@@ -67,7 +65,6 @@ def open_as(
         ExpectedIdentity(CLUSTER, MemberId(1), incarnation),
         describe=describe,
         random_bytes=(rng or Random(5)).randbytes,
-        pause=lambda: None,
         begin=begin_incarnation,
         limits=LIMITS,
     )
@@ -98,7 +95,7 @@ def survivor(seed: int = 7) -> Storage:
     storage.write(Write(storage.token(), None, None, (configuration_entry,)))
     storage.append(2)
     storage.commit_and_apply()
-    storage.snapshot()
+    storage.compact_log()
     storage.vote()
     storage.append(4)
     storage.directory = None
@@ -287,47 +284,12 @@ def recover_until_fault(disk: SimDisk, kind: str, number: int) -> bytes | None:
 # ---------------------------------------------------------------- snapshots
 
 
-def test_state_is_rebuilt_from_snapshot_of_previous_incarnation() -> None:
-    """The local log continues from that snapshot."""
-    storage = survivor()
-    directory = recover(storage.disk)
-    snapshot = directory.snapshots.newest()
-    assert snapshot is not None
-    assert 1 == snapshot.manifest.incarnation
-    storage.disk.lose_power()
-    rebuilt = open_as(storage.disk, 2)
-
-    assert snapshot.id == rebuilt.recovered.state_applied
-    assert [snapshot.path] == [each.path for each in rebuilt.snapshots.all()]
-
-
-def test_snapshot_from_another_history_is_deleted() -> None:
-    """It has either the same incarnation with a different salt, or a later incarnation."""
-    storage = survivor()
-    snapshot = open_as(storage.disk, 1).snapshots.newest()
-    assert snapshot is not None
-    for number, salt in ((1, b"x" * 16), (9, snapshot.manifest.incarnation_salt)):
-        foreign = with_incarnation(snapshot.manifest, number, salt)
-        file = storage.disk.open(f"{snapshot.path}/MANIFEST")
-        file.truncate(0)
-        file.pwrite(encode_manifest(foreign), 0)
-        directory = open_as(storage.disk, 1)
-
-        assert () == directory.snapshots.all()
-        assert snapshot.path not in storage.disk.list("")
-        storage = survivor()
-
-
 def test_receiver_rejects_snapshot_of_another_incarnation() -> None:
     """If two survivors were recovered to the same incarnation, the salt distinguishes them."""
     directory = recover(survivor().disk)
     for number, salt in ((1, directory.identity.incarnation_salt), (2, b"x" * 16)):
         with pytest.raises(Malformed, match="another cluster or incarnation"):
             directory.incoming.begin(Offer((CLUSTER, number, salt), 0), 0)
-
-
-def with_incarnation(manifest: Manifest, number: int, salt: bytes) -> Manifest:
-    return msgspec.structs.replace(manifest, incarnation=number, incarnation_salt=salt)
 
 
 def test_log_of_earlier_incarnation_requires_begin_callback() -> None:

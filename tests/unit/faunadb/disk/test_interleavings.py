@@ -34,22 +34,13 @@ def preallocate(storage: Storage) -> None:
 
 
 def compact(storage: Storage) -> None:
-    """Act as the WAL maintenance thread after a snapshot. It recycles one of the old segments."""
-    storage.opened.wal.compact(storage.opened.snapshots.compaction_index())
+    """Act as the WAL maintenance thread after a checkpoint. It recycles one of the old segments."""
+    storage.opened.wal.compact(storage.opened.snapshot_index_min)
 
 
-def take_snapshot(storage: Storage) -> None:
-    """Act as the snapshot thread."""
-    snapshots = storage.opened.snapshots
-    snapshots.take(storage.opened.engine)
-    snapshots.verify_all()
-    snapshots.prune()
-
-
-def discard_snapshot(storage: Storage) -> None:
-    """Act as the transfer thread when the snapshot that it is sending is corrupt."""
-    for snapshot in storage.opened.snapshots.all()[:1]:
-        storage.opened.snapshots.discard(snapshot)
+def take_checkpoint(storage: Storage) -> None:
+    """Act as the checkpoint thread."""
+    storage.checkpoint()
 
 
 def receive_snapshot(storage: Storage) -> None:
@@ -61,8 +52,8 @@ def receive_snapshot(storage: Storage) -> None:
     storage.receive_from(leader)
 
 
-def storage_with_snapshots() -> Storage:
-    """Return a member with two snapshots and full segments that can be recycled."""
+def storage_with_log() -> Storage:
+    """Return a member with a checkpoint and full segments that can be recycled."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     storage.open()
     for _ in range(2):
@@ -70,7 +61,7 @@ def storage_with_snapshots() -> Storage:
             storage.opened.wal.preallocate_segment()
             storage.append(10)
         storage.commit_and_apply()
-        storage.opened.snapshots.take(storage.opened.engine)
+        storage.checkpoint()
     while not storage.opened.wal.needs_preallocation():
         storage.append(3)
     storage.commit_and_apply()
@@ -112,11 +103,10 @@ class Interleaver:
         (write, compact),
         (preallocate, write),
         (compact, write),
-        (write, take_snapshot),
-        (take_snapshot, write),
-        (take_snapshot, compact),
-        (take_snapshot, discard_snapshot),
-        (take_snapshot, receive_snapshot),
+        (write, take_checkpoint),
+        (take_checkpoint, write),
+        (take_checkpoint, compact),
+        (take_checkpoint, receive_snapshot),
     ],
     ids=lambda work: work.__name__,
 )
@@ -124,7 +114,7 @@ def test_interleaved_threads_keep_the_directory_recoverable(first: Work, second:
     at = 0
     while True:
         at += 1
-        storage = storage_with_snapshots()
+        storage = storage_with_log()
         if first is write:
             preallocate(storage)  # so that the writer rolls to a preallocated segment
         interleaver = Interleaver(storage, second, at)

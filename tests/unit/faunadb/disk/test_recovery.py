@@ -14,10 +14,9 @@ from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.directory import ExpectedIdentity, open_data_directory
 from faunadb.disk.identity import write_identity
 from faunadb.disk.marker_files import MARKER_BYTES_MAX, decode_marker, encode_marker, write_synced
-from faunadb.disk.snapshots import MANIFEST, Manifest, encode_manifest
 from faunadb.disk.space import MIB
 from faunadb.disk.state_dirs import state_path
-from faunadb.disk.wal.writer import segment_path
+from faunadb.disk.wal.writer import WalPosition, segment_path
 from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import HardState, Index, MemberId, Term
 from faunadb.raft.events import Write
@@ -93,18 +92,6 @@ def test_trusted_state_beyond_log_end_is_corruption(storage: Storage) -> None:
     assert "tail" == corruption_reason(storage)
 
 
-def test_local_snapshot_beyond_log_end_is_corruption(storage: Storage) -> None:
-    """A snapshot that this member took always ends at a synced entry."""
-    storage.append(1)
-    storage.append(1)
-    storage.apply(2)
-    storage.snapshot()
-    corrupt_tail(storage)
-    crash(storage, power=True)
-
-    assert "tail" == corruption_reason(storage)
-
-
 def test_torn_tail_after_clean_shutdown_is_corruption(storage: Storage) -> None:
     """The last checkpoint records the exact end of the log."""
     storage.append(1)
@@ -114,18 +101,6 @@ def test_torn_tail_after_clean_shutdown_is_corruption(storage: Storage) -> None:
     storage.disk.flip_bit(segment_path(position.seq), position.end - 511)
 
     assert "tail" == corruption_reason(storage)
-
-
-def test_snapshot_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
-    """The snapshot and the log have different terms at the same index."""
-    storage.append(2)
-    storage.apply(2)
-    storage.snapshot()
-    storage.opened.wal.write([Write(storage.token(), None, Index(2), (entry(2, 3),))])
-    storage.opened.wal.sync()
-    crash(storage)
-
-    assert "snapshot" == corruption_reason(storage)
 
 
 def test_state_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
@@ -147,20 +122,6 @@ def test_state_without_log_is_corruption(storage: Storage) -> None:
     assert "log" == corruption_reason(storage)
 
 
-def test_compacted_log_without_snapshot_is_corruption(storage: Storage) -> None:
-    for _ in range(3):
-        for _ in range(8):
-            storage.append(2)
-        storage.commit_and_apply()
-        storage.snapshot()
-    assert storage.opened.snapshots.compaction_index() > 0
-    lose_state(storage)
-    for snapshot in [name for name in storage.disk.list("") if name.startswith("snap-")]:
-        storage.disk.remove(snapshot)
-
-    assert "state" == corruption_reason(storage)
-
-
 # ---------------------------------------------------------------- the state
 
 
@@ -169,7 +130,7 @@ def compact_log(storage: Storage) -> None:
         for _ in range(8):
             storage.append(2)
         storage.commit_and_apply()
-        storage.snapshot()
+        storage.compact_log()
 
 
 @pytest.mark.parametrize("power", [False, True])
@@ -249,6 +210,16 @@ def test_log_is_restarted_after_a_checkpoint_that_was_received(storage: Storage)
     assert not read_checkpoint(storage.disk).is_received
 
 
+def test_compacted_log_without_checkpoint_is_corruption(storage: Storage) -> None:
+    """Nothing records the configuration and the entry at which the log begins."""
+    compact_log(storage)
+    crash(storage)
+    storage.disk.remove("CHECKPOINT")
+
+    assert "checkpoint" == corruption_reason(storage)
+    assert "state-1" in storage.disk.list("")
+
+
 def test_state_is_kept_after_clean_shutdown_and_power_loss(storage: Storage) -> None:
     """The record of the clean shutdown is removed before the next write."""
     storage.append(4)
@@ -273,65 +244,6 @@ def test_invalidated_state_is_rebuilt(storage: Storage) -> None:
     assert 0 == storage.opened.recovered.state_applied.index
 
 
-@pytest.mark.parametrize("part", ["MANIFEST", "data.mdb"])
-def test_older_snapshot_is_used_if_newest_is_corrupt(storage: Storage, part: str) -> None:
-    """The log is compacted only up to the older of the two snapshots (safety rule 17)."""
-    compact_log(storage)
-    older, newest = storage.opened.snapshots.all()
-    storage.disk.flip_bit(f"{newest.path}/{part}", 40)
-    lose_state(storage)
-
-    storage.open()
-
-    assert older.id == storage.opened.recovered.state_applied
-    assert newest.path not in storage.disk.list("")
-    assert storage.opened.notes
-
-
-def test_compacted_log_with_two_corrupt_snapshots_is_corruption(storage: Storage) -> None:
-    """The state cannot be rebuilt, so the member must be replaced."""
-    compact_log(storage)
-    for snapshot in storage.opened.snapshots.all():
-        storage.disk.flip_bit(f"{snapshot.path}/data.mdb", 40)
-    lose_state(storage)
-
-    assert "state" == corruption_reason(storage)
-
-
-def test_older_snapshot_is_not_dropped_if_newest_is_corrupt(storage: Storage) -> None:
-    """Low disk space never removes the only snapshot from which the state can be rebuilt."""
-    compact_log(storage)
-    older, newest = storage.opened.snapshots.all()
-    crash(storage)
-    storage.open()
-    storage.disk.flip_bit(f"{newest.path}/data.mdb", 40)
-
-    assert not storage.opened.snapshots.drop_older()
-    assert (older,) == storage.opened.snapshots.all()
-    lose_state(storage)
-    assert storage.open().recovered.state_applied.index >= older.id.index
-
-
-def test_verification_discards_corrupt_snapshot(storage: Storage) -> None:
-    """After a restart, the log is not compacted until both snapshots have been verified."""
-    compact_log(storage)
-    crash(storage)
-    storage.open()
-    snapshots = storage.opened.snapshots
-    assert 0 == snapshots.compaction_index()
-    assert [] == snapshots.verify_all()
-    assert snapshots.all()[0].id.index == snapshots.compaction_index()
-    crash(storage)
-    storage.open()
-    snapshots = storage.opened.snapshots
-    newest = snapshots.all()[-1]
-    storage.disk.flip_bit(f"{newest.path}/data.mdb", 1)
-
-    assert 1 == len(snapshots.verify_all())
-    assert 0 == snapshots.compaction_index()
-    assert [newest.path] != [s.path for s in snapshots.all()]
-
-
 # ---------------------------------------------------------------- identity
 
 
@@ -348,7 +260,6 @@ def open_at(disk: SimDisk, expected: ExpectedIdentity | None) -> object:
         expected,
         describe=describe,
         random_bytes=Random(1).randbytes,
-        pause=lambda: None,
         limits=LIMITS,
     )
 
@@ -404,67 +315,7 @@ def test_identity_that_does_not_match_the_data_is_rejected(
     assert "identity" == caught.value.reason
 
 
-# ---------------------------------------------------------------- snapshots and markers
-
-
-def test_drop_older_keeps_the_newest_snapshot(storage: Storage) -> None:
-    compact_log(storage)
-    snapshots = storage.opened.snapshots
-    older = snapshots.older_bytes()
-    newest = snapshots.newest()
-
-    assert snapshots.drop_older()
-    assert not snapshots.drop_older()
-    assert (newest,) == snapshots.all()
-    assert 0 == snapshots.older_bytes() < older
-    assert 0 == snapshots.compaction_index()
-
-
-@pytest.mark.parametrize(
-    "change",
-    [{"data_bytes": -1}, {"chunk_crcs": b"12345"}, {"cluster_id": b"x" * 16}],
-)
-def test_snapshot_with_invalid_manifest_is_ignored(
-    storage: Storage, change: dict[str, object]
-) -> None:
-    """The manifest has an impossible size, incomplete checksums or another cluster's ID."""
-    compact_log(storage)
-    newest = storage.opened.snapshots.all()[-1]
-    block = encode_manifest(msgspec.structs.replace(newest.manifest, **change))
-    write_synced(storage.disk, f"{newest.path}/{MANIFEST}", block)
-    crash(storage)
-
-    storage.open()
-
-    assert newest.path not in [s.path for s in storage.opened.snapshots.all()]
-
-
-@pytest.mark.parametrize(
-    "change", [{"data_bytes": 7}, {"data_sha256": b"x" * 32}], ids=["size", "digest"]
-)
-def test_snapshot_data_must_match_the_manifest(storage: Storage, change: dict[str, object]) -> None:
-    """Verification compares the size and the SHA-256 as well as each chunk's checksum."""
-    compact_log(storage)
-    newest = storage.opened.snapshots.all()[-1]
-    block = encode_manifest(msgspec.structs.replace(newest.manifest, **change))
-    write_synced(storage.disk, f"{newest.path}/{MANIFEST}", block)
-    crash(storage)
-    storage.open()
-
-    errors = storage.opened.snapshots.verify_all()
-
-    assert 1 == len(errors)
-    assert newest.path in errors[0]
-
-
-def test_snapshot_without_data_file_fails_verification(storage: Storage) -> None:
-    compact_log(storage)
-    newest = storage.opened.snapshots.all()[-1]
-    storage.disk.remove(newest.data_path)
-    crash(storage)
-    storage.open()
-
-    assert 1 == len(storage.opened.snapshots.verify_all())
+# ---------------------------------------------------------------- markers
 
 
 def test_oversized_marker_file_is_not_read(storage: Storage) -> None:
@@ -481,62 +332,20 @@ def test_oversized_marker_file_is_not_read(storage: Storage) -> None:
 @pytest.mark.parametrize(
     "block",
     [
-        encode_marker(b"FaunaSNP", UnrelatedStruct(1))[:-1],
+        encode_marker(b"FaunaCKP", UnrelatedStruct(1))[:-1],
+        encode_marker(b"FaunaIDN", UnrelatedStruct(1)),
         encode_marker(b"FaunaCKP", UnrelatedStruct(1)),
-        encode_marker(b"FaunaSNP", UnrelatedStruct(1)),
-        b"FaunaSNP\x02\x00" + bytes(20),
+        b"FaunaCKP\x02\x00" + bytes(20),
         b"",
     ],
 )
 def test_invalid_marker_file_is_malformed(block: bytes) -> None:
     """The file is truncated, or has the wrong magic, body or version."""
     with pytest.raises(Malformed):
-        decode_marker(b"FaunaSNP", Manifest, block)
-
-
-def test_interrupted_rebuilds_do_not_accumulate_states(storage: Storage) -> None:
-    """Repeated crashes during the copy must not fill the disk."""
-    storage.append(3)
-    storage.commit_and_apply()
-    storage.snapshot()
-
-    def interrupt_copy(_: int, operation: str, path: str) -> None:
-        if operation == "pwrite" and path.endswith("data.mdb"):
-            raise InterruptedError
-
-    lose_state(storage)
-    for _ in range(4):
-        crash(storage, power=True)
-        storage.disk.plan = interrupt_copy
-        with pytest.raises(InterruptedError):
-            storage.open()
-        states = [name for name in storage.disk.list("") if name.startswith("state-")]
-        assert 1 == len(states), states
-    storage.disk.plan = None
-    storage.open()
+        decode_marker(b"FaunaCKP", WalPosition, block)
 
 
 # ---------------------------------------------------------------- disk errors
-
-
-def test_unreadable_newest_snapshot_is_discarded(storage: Storage) -> None:
-    """The older snapshot and the log hold all the data."""
-    for _ in range(3):
-        storage.append(3)
-        storage.commit_and_apply()
-        storage.snapshot()
-    newest = storage.opened.snapshots.newest()
-    assert newest is not None
-    lose_state(storage)
-
-    def fail(_number: int, operation: str, path: str) -> None:
-        if (operation, path) == ("pread", newest.data_path):
-            raise OSError(errno.EIO, "no")
-
-    storage.disk.plan = fail
-    storage.open()
-
-    assert newest.path not in storage.disk.list("")
 
 
 def test_member_starts_after_an_interrupted_compaction_filled_the_disk(storage: Storage) -> None:

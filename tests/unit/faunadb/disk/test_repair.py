@@ -140,7 +140,6 @@ def test_quorum_recovery_refuses_a_member_without_state(lose: Callable[[Storage]
             None,
             describe=describe,
             random_bytes=storage.random_bytes,
-            pause=lambda: None,
             limits=LIMITS,
             verify=True,
         )

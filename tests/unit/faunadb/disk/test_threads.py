@@ -19,7 +19,6 @@ from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.disk.ports import CopyAborted
 from faunadb.disk.wal import writer_thread
 from faunadb.disk.wal.writer import PAGE_BYTES, PREALLOCATED, WalLimits, segment_path
 from faunadb.disk.wal.writer_thread import WalThread
@@ -74,7 +73,6 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         None,
         describe=describe,
         random_bytes=os.urandom,
-        pause=lambda: None,
         limits=LIMITS,
     )
     assert directory is not None
@@ -116,7 +114,7 @@ def test_first_write_to_a_wal_page_fills_the_page(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("clean", [True, False])
 def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
-    """Covers batching, segment rolls, preallocation, compaction, snapshots and a restart."""
+    """Covers batching, segment rolls, preallocation, compaction, checkpoints and a restart."""
     files = DirectoryFiles(tmp_path)
     directory = open_directory(files)
     recorder = CallbackRecorder()
@@ -130,12 +128,9 @@ def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
     for through in (300, 400):
         with directory.engine.write() as writer:
             writer.put_many(describe_pairs(EntryId(Term(1), Index(through))))
-        assert directory.snapshots.take(directory.engine) is not None
-        assert directory.snapshots.take(directory.engine) is None
-    assert 300 == directory.snapshots.compaction_index()
     directory.checkpoints.request()
     bytes_before = directory.wal.total_bytes()
-    log.compact(directory.snapshots.compaction_index())
+    log.compact(Index(300))
     log.submit(append(401))
     log.close()
     assert [] == recorder.fatal
@@ -307,7 +302,6 @@ def test_directory_files_implements_the_files_interface(tmp_path: Path) -> None:
     file = files.open("a/x", create=True)
     file.allocate(3_000_000)
     file.pwrite(memoryview(b"hello"), 2_999_999)
-    file.begin_write_out(1 << 20, 0)
     file.write_out(1 << 20, 0)
     file.fdatasync()
     assert 3_000_004 == file.size()
@@ -326,22 +320,6 @@ def test_directory_files_implements_the_files_interface(tmp_path: Path) -> None:
     files.close()
 
 
-def test_snapshot_is_aborted_on_shutdown() -> None:
-    """It could outlast the shutdown grace period. It is taken again after the restart."""
-    storage = Storage(SimDisk(Random(1)), Random(2))
-    first = storage.open()
-    storage.append(6)
-    storage.commit_and_apply()
-    storage.checkpoint()
-    first.snapshots.stop()
-    with pytest.raises(CopyAborted):
-        first.snapshots.take(first.engine)
-    first.close()
-
-    again = storage.open()
-    assert again.snapshots.take(again.engine) is not None
-
-
 @pytest.mark.parametrize("task", ["fill another", "recycle a segment"])
 def test_preallocated_segment_is_not_replaced_during_a_roll(task: str) -> None:
     """The maintenance thread prepares the next file while the writer is activating this one.
@@ -352,14 +330,14 @@ def test_preallocated_segment_is_not_replaced_during_a_roll(task: str) -> None:
     disk = SimDisk(Random(1))
     storage = Storage(disk, Random(2))
     wal = storage.open().wal
-    for _ in range(2):  # two snapshots allow the earlier segments to be compacted
+    for _ in range(2):  # checkpoints allow the earlier segments to be compacted
         for _ in range(20):
             wal.preallocate_segment()
             storage.append(6)
         storage.commit_and_apply()
-        storage.opened.snapshots.take(storage.opened.engine)
+        storage.checkpoint()
     wal.preallocate_segment()
-    through = storage.opened.snapshots.compaction_index()
+    through = Index(storage.applied // 2)
     act = wal.preallocate_segment if task == "fill another" else lambda: wal.compact(through)
     maintenance = threading.Thread(target=act)
 

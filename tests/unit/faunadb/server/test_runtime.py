@@ -29,7 +29,9 @@ def test_node_stops_before_the_snapshot_thread_is_joined(
         )
         with monkeypatch.context() as patch:
             patch.setattr(running.node, "stop", lambda: stopped.append("node"))
-            patch.setattr(running.directory.snapshots, "stop", lambda: stopped.append("snapshots"))
+            patch.setattr(
+                running.snapshots.block_reader, "close", lambda: stopped.append("snapshots")
+            )
             task = asyncio.create_task(running.run())
             await asyncio.sleep(0.01)
             task.cancel()

@@ -59,7 +59,6 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "shutdownDelay"): "30s",
     ("server", "shutdownTimeout"): "1m",
     ("server", "logRetentionSize"): "8Gi",
-    ("server", "snapshotLogSize"): "1Gi",
     ("services",): {"client": {"type": "NodePort"}},
     ("auth", "rootSecretOverlap"): "0s",
     ("networkPolicy", "extraPeers"): [{"podSelector": {}}],

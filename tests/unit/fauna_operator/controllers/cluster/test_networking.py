@@ -181,7 +181,6 @@ def test_server_accepts_the_settings_of_the_manual() -> None:
         ("shutdown_timeout_s", 15),
         ("query_cache_entries", 16384),
         ("change_cache_keys", 500000),
-        ("snapshot_log_mib", 1024),
     } <= options.items()
     assert ["https://app.example"] == options["cors_origins"]
     assert 85 == pod["spec"]["terminationGracePeriodSeconds"]

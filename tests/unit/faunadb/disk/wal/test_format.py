@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 
 from faunadb.disk.checkpoint import Checkpoint
 from faunadb.disk.marker_files import decode_marker, decode_redundant_marker
-from faunadb.disk.snapshots import Manifest, decode_manifest
 from faunadb.disk.wal.format import (
     FRAME_HEADER_BYTES,
     HEADER_BYTES,
@@ -180,9 +179,8 @@ def test_decoders_raise_only_malformed() -> None:
         lambda block: decode_frame(block, 0, SEED),
         decode_data,
         decode_mirror,
-        decode_manifest,
         lambda block: decode_redundant_marker(b"FaunaCKP", Checkpoint, block),
-        lambda block: decode_marker(b"FaunaSNP", Manifest, block),
+        lambda block: decode_marker(b"FaunaCKP", Checkpoint, block),
         lambda block: list(find_frames(block, 0, SEED, 0)),
     ]
     for _ in range(FUZZ):

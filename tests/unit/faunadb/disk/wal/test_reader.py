@@ -47,7 +47,7 @@ def random_operation(storage: Storage, rng: Random) -> None:
         case 5 | 6:
             storage.commit_and_apply()
         case 7:
-            storage.snapshot()
+            storage.compact_log()
             storage.opened.wal.preallocate_segment()
         case 8:
             storage.directory = None
@@ -91,7 +91,7 @@ def test_read_does_not_cross_an_installed_snapshot() -> None:
     leader, storage = open_storage(5), open_storage(6)
     leader.append(20)
     leader.commit_and_apply()
-    leader.snapshot()
+    leader.compact_log()
     storage.append(4, commit=4)
     storage.install_from(leader)
     at = storage.reported.last_index
@@ -171,7 +171,7 @@ def test_read_reports_the_preceding_entry() -> None:
     leader, storage = open_storage(5), open_storage(6)
     leader.append(20)
     leader.commit_and_apply()
-    leader.snapshot()
+    leader.compact_log()
     storage.install_from(leader)
     at = storage.reported.last_index
     storage.append(2, commit=at + 1)
@@ -217,7 +217,6 @@ def test_compaction_during_read_returns_no_truncated_entries() -> None:
     storage.vote()
     storage.replace_tail()
     storage.commit_and_apply()
-    storage.snapshot()
     first = wal.position().seq
     while wal.position().seq == first:  # start the next segment with an entry-less frame
         storage.vote()
@@ -226,7 +225,7 @@ def test_compaction_during_read_returns_no_truncated_entries() -> None:
     for _ in range(3):
         storage.append(20)
         storage.commit_and_apply()
-        storage.snapshot()
+        storage.compact_log()
     assert segment_path(first).removeprefix("wal/") not in storage.disk.list("wal")
 
     found += [entry for batch in batches for entry in batch.entries]

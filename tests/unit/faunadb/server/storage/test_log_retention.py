@@ -74,7 +74,6 @@ def test_member_without_state_does_not_compact_even_if_space_is_short() -> None:
 def test_restart_keeps_the_archived_index_and_does_not_read_the_kept_log() -> None:
     storage = storage_with_log()
     storage.commit_and_apply()
-    storage.opened.snapshots.take(storage.opened.engine)
     retention_of(storage, Peers()).record_archived(Index(30))
     storage.stop()
     assert storage.open().recovered.entries[0].index > 80

@@ -93,10 +93,8 @@ async def test_uncommitted_entries_are_not_streamed(storage: Storage) -> None:
 async def test_compacted_entries_give_log_gone(storage: Storage) -> None:
     """The error includes the first index that is still available on disk or in memory."""
     storage.apply(40)
-    storage.snapshot()
-    storage.apply(60)
-    storage.snapshot()
     storage.compact_log()
+    storage.apply(60)
     node = member(storage, compacted=55)
     with pytest.raises(AdminError) as caught:
         await open_wal_stream(node, storage.disk, 1)
