@@ -8,8 +8,7 @@ are as full as they would be after queries.
 `python bench/preload.py STATE COUNT` fills one state folder with documents of `distinct_text`.
 `bench.compare` runs it with the `faunadb` package of the checkout that it measures.
 
-Note: the documents are in neither the log nor the snapshots. Use such a cluster only for
-benchmarks.
+Note: the documents are not in the log. Use such a cluster only for benchmarks.
 """
 
 import hashlib

@@ -160,6 +160,8 @@ def open_and_scan(folder: Path) -> ProbeResult:
         )
         if directory is None:
             return ProbeResult(refused="empty")
+        if not directory.has_state:  # the log has been compacted, so only a peer can replace it
+            return ProbeResult(refused=f"state: {directory.notes[-1]}")
         markers = {int(m) for e in directory.recovered.entries for m in MARKER.findall(e.raw)}
         with directory.engine.read() as reader:
             for _, value in reader.scan(b"", None):
