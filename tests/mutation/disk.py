@@ -288,7 +288,8 @@ MUTATIONS = (
         old="next_key if self._reading is None else None",
         new="next_key",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state",
+        "::test_receiver_ends_with_the_senders_state[40]",
+        fails_with="Corrupt",
     ),
     Mutation(
         name="resumed transfer forgets the changes of lost blocks",
@@ -296,7 +297,8 @@ MUTATIONS = (
         old="changed.update(self._sent.pop().changed)",
         new="self._sent.pop()",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state",
+        "::test_receiver_ends_with_the_senders_state[40]",
+        fails_with="Corrupt",
     ),
     Mutation(
         name="snapshot ends while changes are unsent",
@@ -304,7 +306,8 @@ MUTATIONS = (
         old="if self.next_key is None and not self.unread:",
         new="if self.next_key is None:",
         test="tests/unit/faunadb/disk/stream/test_transfer.py"
-        "::test_receiver_ends_with_the_senders_state",
+        "::test_receiver_ends_with_the_senders_state[40]",
+        fails_with="Corrupt",
     ),
     Mutation(
         name="snapshot is not compared with its metadata record",
@@ -362,6 +365,7 @@ MUTATIONS = (
         new="            pass",
         test="tests/unit/faunadb/server/storage/test_compactor.py"
         "::test_copy_includes_the_writes_made_during_it",
+        fails_with="Corrupt",
     ),
     Mutation(
         name="log is kept for others when disk space is low",

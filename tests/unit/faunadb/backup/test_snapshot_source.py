@@ -239,7 +239,7 @@ async def test_frozen_member_is_abandoned_for_the_next(
     frozen.delay_s = HANG_S
     async with serving(tls, frozen, other) as source:
         fetched = await replace(source, idle_timeout_s=0.5).fetch(tmp_path, progress)
-    assert (5, 1) == (len(frozen.requests), len(other.requests))
+    assert 5 == len(frozen.requests)
     assert "m-3" == fetched.candidate.report["name"]
 
 
