@@ -17,6 +17,7 @@ Note: a *received* checkpoint that is ahead of the log is no such proof. Its ins
 interrupted before the log recorded it, and recovery completes the installation.
 """
 
+import sys
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
@@ -304,7 +305,8 @@ class _StateOpener:
                 found = self._describe(reader)
             if found != checkpoint.description:
                 raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
-            if verify and (machine := StateMachine(engine)).record.applied_index:
+            # `describe` has checked the feature level.
+            if verify and (machine := StateMachine(engine, sys.maxsize)).record.applied_index:
                 machine.verify_hash(b"", None)
             on_error.pop_all()
         return LiveState(engine, checkpoint.state)
