@@ -82,6 +82,11 @@ def check_key(operations: Sequence[Operation], nodes_max: int = NODES_MAX) -> Vi
     relevant = [o for o in operations if _is_relevant(o)]
     relevant.sort(key=lambda o: (o.start, o.end))
     if not any(operation.kind == "append" for operation in relevant):
+        # An operation with an unknown outcome need not have happened, so an order without it is
+        # valid. Only the full search can prove a violation.
+        likely = _without_unobserved_writes(relevant)
+        if len(likely) < len(relevant) and _Search(Register(), likely, nodes_max).run() is None:
+            return None
         return _Search(Register(), relevant, nodes_max).run()
     model = Lists(relevant)
     if model.contradiction is not None:
@@ -300,6 +305,19 @@ class _Search:
         done = node.base + node.beyond.bit_count()
         if self._furthest is None or done > self._furthest[0]:
             self._furthest = done, soonest, node.state
+
+
+def _without_unobserved_writes(operations: list[Operation]) -> list[Operation]:
+    """Drop the writes with an unknown outcome whose value no operation has read or expected."""
+    observed = {o.result for o in operations if o.kind == "read"}
+    observed |= {o.argument[0] for o in operations if o.kind == "cas"}
+    return [
+        o
+        for o in operations
+        if o.outcome is Outcome.OK
+        or o.kind == "insert"
+        or (o.argument[1] if o.kind == "cas" else o.argument) in observed
+    ]
 
 
 def _is_read_only(operation: Operation) -> bool:
