@@ -570,16 +570,16 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: '^(([a-z0-9]([-a-z0-9]*[a-z0-9])?[.])*[a-z]([-a-z0-9]*[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(/([12]?[0-9]|3[0-2]))?|[0-9a-f]*:[0-9a-f:]+(/[0-9]{1,3})?)$'
-                    snapshotLogSize:
+                    logRetentionSize:
                       description: >-
-                        The least amount of log after which a member takes a snapshot, such as
-                        `1Gi`. More log means less disk traffic, but a longer recovery after a
-                        crash. If omitted, it depends on the size of the volume.
+                        The most log that a member keeps for lagging members and for the log
+                        archiver, such as `8Gi`. A member that is short of disk space keeps less.
+                        If omitted, it is an eighth of the volume, and at most `4Gi`.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('1Mi'))
-                          message: snapshotLogSize must be a quantity of at least 1Mi, such as 1Gi
+                        - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('0'))
+                          message: logRetentionSize must be a quantity, such as 8Gi
                 services:
                   description: >-
                     How the Services for clients are exposed. The key selects the Service: `client`

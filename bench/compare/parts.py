@@ -247,8 +247,11 @@ def _preload(member: MemberProcess, checkout: Path, count: int) -> None:
     member.signal(signal.SIGTERM)
     assert member.exit_code() == 0
     (state,) = member.data_dir.glob("state-*")
-    command = [*DIE_WITH_PARENT, sys.executable, "-P", preload.__file__, str(state), str(count)]
-    subprocess.run(command, env=os.environ | systems.environment_of(checkout), check=True)
+    script = checkout / "bench/preload.py"  # which knows that checkout's data directory
+    command = [*DIE_WITH_PARENT, sys.executable, "-P", str(script), str(state), str(count)]
+    environment = os.environ | systems.environment_of(checkout)
+    environment["PYTHONPATH"] += f"{os.pathsep}{checkout / 'tests'}"
+    subprocess.run(command, env=environment, check=True)
     member.start()
 
 
@@ -265,7 +268,7 @@ def _take_snapshot(member: MemberProcess) -> int:
     context = client_context(member.operator_tls)
     url = f"{member.address.admin_endpoint}/snapshot?fresh=true"
     with httpx.stream("GET", url, verify=context, timeout=CATCH_UP_S_MAX, trust_env=False) as reply:
-        return int(reply.raise_for_status().headers["content-length"])
+        return int(reply.raise_for_status().headers["x-fauna-snapshot-bytes"])
 
 
 PARTS: Mapping[str, Callable[[Settings], Sequence[Session]]] = {

@@ -40,10 +40,6 @@ class File(Protocol):
 
     def fdatasync(self) -> None: ...
 
-    def begin_write_out(self, length: int, offset: int) -> None:
-        """Start writeback of a range without waiting for it."""
-        ...
-
     def write_out(self, length: int, offset: int) -> None:
         """Wait for writeback of a range. This shortens a later fsync but gives no durability."""
         ...
@@ -89,7 +85,7 @@ class SpaceVerdict(Enum):
     """Whether a write fits on a volume."""
 
     FITS = auto()
-    WAIT = auto()  # not yet, but the member is getting space back
+    WAIT = auto()  # not yet: the member is getting space back, or a transfer must catch up
     TOO_LARGE = auto()  # a smaller write would fit
     THROTTLED = auto()  # not until the idempotency records of earlier writes have expired
     REFUSED = auto()
@@ -181,10 +177,13 @@ class Recovered(msgspec.Struct, frozen=True):
     """The result of startup recovery, which has already been fsynced again (safety rule 14)."""
 
     hard_state: HardState
-    snapshot: SnapshotMeta | None  # the snapshot on which the state is based
+    snapshot: SnapshotMeta | None  # the position of the state, or None if it is empty
     entries: tuple[Entry, ...]  # the retained log; the oldest entries may lack their payloads
     joined: bool  # an append or a snapshot has been accepted and fsynced (safety rule 23)
     state_applied: EntryId  # the last entry that the storage engine had applied when it was opened
+    has_state: bool = (
+        True  # if False, `snapshot` and `state_applied` describe the state that was lost
+    )
 
 
 class Clock(Protocol):

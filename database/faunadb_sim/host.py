@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -24,7 +25,6 @@ from faunadb.disk.directory import (
     recover_single,
 )
 from faunadb.disk.identity import create_identity, read_identity
-from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
@@ -75,7 +75,9 @@ CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
 BATCH_US_MAX = 150  # how long an event loop iteration collects events
 CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
-SYNC_EVERY_US = 3 * US_PER_S
+CHECKPOINT_EVERY_US = 3 * US_PER_S
+SLOW_CHECKPOINTS = 0.1  # probability that a checkpoint takes so long that commits may wait for it
+SLOW_CHECKPOINT_US = US_PER_S
 
 
 class Incarnation(NamedTuple):
@@ -128,9 +130,11 @@ class Process:
         scheduler, member_id = host.scheduler, host.id
         self.directory = directory
         self._host = host
+        directory.checkpoints.run = self._run_checkpoint
         self.knows_time = host.saved_time() is not None
         process = scheduler.rng.randbytes(16)
         self.state = self._open_state(process)
+        directory.incoming.supported_level = self.state.supported_feature_level
         self.log = SimLog(
             scheduler,
             directory.wal,
@@ -152,9 +156,6 @@ class Process:
             act=host.act,
             swapped=self._swapped,
         )
-        self.receiver = Receiver(
-            host.disk, SimEngines(host.disk), directory.identity, directory.snapshots, describe
-        )
         recovered = directory.recovered
         restored = restore(
             recovered.hard_state,
@@ -162,10 +163,12 @@ class Process:
             recovered.entries,
             applied=recovered.state_applied.index,
             joined=recovered.joined,
+            has_state=recovered.has_state,
         )
         nonce = directory.identity.nonce
         self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)
         self.core.on_transition = self._on_transition
+        self.snapshots.retain_log(self.core.storage, host.clock.monotonic_s)
         workers = SimWorkers(
             host.scheduler,
             host.query_engine,
@@ -211,6 +214,20 @@ class Process:
             host.checker.check_time(host.id, leader.time_us - EPOCH_US - now_us)
         self._ticker.catch_up(now_us / US_PER_S)
 
+    def _run_checkpoint(self, work: Callable[[], None], done: Callable[[], None]) -> None:
+        """Play the checkpoint thread. Commits continue before and after its work."""
+        host = self._host
+
+        def store() -> None:
+            work()
+            host.scheduler.coverage["checkpoint taken"] += 1
+            host.scheduler.coverage["commits waited for a checkpoint"] += self.state.is_flushing
+            host.later(host.sync_us(), "checkpoint done", partial(host.act, done))
+
+        is_slow = host.options.slow_checkpoints and host.scheduler.occurs(SLOW_CHECKPOINTS)
+        slow_us = SLOW_CHECKPOINT_US if is_slow else 0
+        host.later(host.sync_us() + slow_us, "checkpoint", store)
+
     def _open_state(self, process: bytes) -> ObservedState:
         host = self._host
         state = ObservedState(
@@ -218,6 +235,7 @@ class Process:
             host.clock,
             process,
             supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
+            is_disk_behind=self.directory.checkpoints.is_behind,
         )
         state.on_apply = partial(host.checker.applied, host.id)
         state.on_flush = partial(host.checker.state_at, host.id)
@@ -247,8 +265,10 @@ class Process:
             self._host.scheduler.coverage["provisional time after a reboot"] += 1
 
     def _swapped(self, kv: KeyValue) -> None:
-        self._host.scheduler.coverage["snapshot installed"] += 1
         self.state.reopen(kv)
+        if not self.directory.has_state:
+            return
+        self._host.scheduler.coverage["snapshot installed"] += 1
         self._host.checker.state_at(self._host.id, self.state.applied, self.state.state_hash)
 
     def _persisted(self, tokens: Sequence[Token]) -> None:
@@ -256,12 +276,9 @@ class Process:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
-                self._restart_recorded(token)
+                self._host.act(self.snapshots.end_install)
         if written:
             self._host.act(lambda: self.member.persisted(written[-1]))
-
-    def _restart_recorded(self, token: Token) -> None:
-        self._host.act(lambda: self.snapshots.restart_recorded(token))
 
 
 class Host:
@@ -305,6 +322,8 @@ class Host:
         self._saved_time: tuple[SteadyTime, int] | None = None  # the CLOCK file, with its uptime
         self._version: int | None = None  # feature level of the most recent process
         self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
+        self.may_lack_state = False  # its state was damaged, or is to be replaced from the leader
+        self.has_found_damage = False  # the next start records that first
         self._is_batch_open = self._is_flushing = False
         self.tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
         self._delayed_label = f"m{member_id} delayed"
@@ -350,9 +369,9 @@ class Host:
         return self.process.member
 
     @property
-    def receiver(self) -> Receiver:
+    def snapshots(self) -> SimSnapshots:
         assert self.process is not None
-        return self.process.receiver
+        return self.process.snapshots
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably write the cluster's first configuration entry to the empty log."""
@@ -400,7 +419,7 @@ class Host:
             self.disk,
             ExpectedIdentity(CLUSTER, self.id, number),
             number - 1,
-            open_as=self._open_as,
+            open_as=partial(self._open_as, verify=True),
             random_bytes=self.scheduler.rng.randbytes,
             created_us=0,
         )
@@ -429,6 +448,9 @@ class Host:
         self.checker.started(self.id)
         self._next_generation()
         self._is_batch_open = self._is_flushing = False
+        if self.has_found_damage:
+            record_damage(self.disk)
+            self.has_found_damage = False
         directory = self._open()
         self.durability.recovered(directory.recovered)
         for note in directory.notes:
@@ -442,24 +464,23 @@ class Host:
         self._version = version
         self.scheduler.record(f"m{self.id} starts")
         self.process.set_timer()
-        self.later(self.scheduler.uniform_us(0, SYNC_EVERY_US), "state sync", self._sync_state)
+        self._checkpoint_later()
 
     def _open(self) -> DataDirectory:
         directory = self._open_as(ExpectedIdentity(CLUSTER, self.id, self.incarnation.number))
         assert directory is not None, "IDENTITY was written"
         return directory
 
-    def _open_as(self, expected: ExpectedIdentity) -> DataDirectory | None:
+    def _open_as(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:
         return open_data_directory(
             self.disk,
             SimEngines(self.disk),
             expected,
-            boot=self.disk.boot,
             describe=describe,
             random_bytes=self.scheduler.rng.randbytes,
-            pause=lambda: None,
             limits=LIMITS,
             begin=self._begin_incarnation,
+            verify=verify,
         )
 
     def _begin_incarnation(
@@ -487,7 +508,7 @@ class Host:
         return time.after(self.clock.uptime_us() - uptime_us)
 
     def stop_cleanly(self) -> None:
-        """Sync everything, write the clean shutdown marker and end the process."""
+        """Sync the log, take the last checkpoint and end the process."""
         if self.process is not None:
             self._guarded(self._close)
             if self.process is not None:
@@ -595,7 +616,7 @@ class Host:
             self.scheduler.record(f"m{self.id} loses power during a disk operation")
             self.lose_power()
         except Corrupt as error:
-            if not self.is_corrupted:
+            if not (self.is_corrupted or (self.may_lack_state and error.reason == "state")):
                 raise Violation(
                     f"member {self.id} reports corruption, but none was injected: {error}"
                 ) from error
@@ -621,15 +642,15 @@ class Host:
         latency_us = self.scheduler.uniform_us(typical_us / 2, typical_us * 2) * (20 if slow else 1)
         return max(latency_us + self.extra_sync_us, self.stalled_until_us - self.scheduler.now_us)
 
-    def _sync_state(self) -> None:
-        """Sync the state periodically and invalidate it on an error, as the flusher does."""
-        assert self.process is not None
-        try:
-            self.process.directory.engine.force_sync()
-        except OSError:
-            self.process.directory.invalidate_state()
-            raise
-        self.later(SYNC_EVERY_US, "state sync", self._sync_state)
+    def _checkpoint_later(self) -> None:
+        """Play the timer of the server's `CheckpointThread`."""
+
+        def wake() -> None:
+            assert self.process is not None
+            self.act(self.process.directory.checkpoints.request_if_changed)
+            self._checkpoint_later()
+
+        self.later(self.scheduler.uniform_us(0, CHECKPOINT_EVERY_US), "checkpoint timer", wake)
 
     def _is_log_on_disk(self) -> bool:
         assert self.process is not None

@@ -2,7 +2,7 @@
 
 The policy makes every decision. This module plays the part of the server's `SnapshotManager` in
 virtual time: it queues the blocking steps on a simulated snapshot thread, where they run one at a
-time, and it carries transfers over the simulated network with the product's own reader and
+time, and it carries transfers over the simulated network with the product's own sender and
 receiver. A partition or a crash of either process ends a transfer.
 
 Note: however a transfer ends, the `done` callback of its request is called exactly once, unless the
@@ -15,26 +15,31 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.directory import DataDirectory
+from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decode, encode
+from faunadb.disk.stream.outgoing import Transfer
+from faunadb.disk.stream.sender import BlockRead, SenderLimits, StreamAborted
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.member import Member
 from faunadb.ports import Files, SpaceVerdict, WriteCost
-from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
-from faunadb.raft.events import SendSnapshot, Token
+from faunadb.raft.core import StorageView
+from faunadb.raft.entries import Index, MemberId, SnapshotMeta
+from faunadb.raft.events import SendSnapshot
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.storage.compactor import Pause, Step
+from faunadb.server.storage.log_retention import LogRetention
 from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, Scheduler
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler, SimRandom, Violation
 
-DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
-NEVER_DUE_BYTES = 2**60
-COMPACTION_STEP_PAIRS = 20  # so that many writes arrive during a compaction
+INCOMING_CHECKPOINT_BYTES = 20_000
+WINDOW_BLOCKS = 4
+# Small blocks, so that many writes arrive during a transfer.
+SENDER_LIMITS = SenderLimits(pairs_bytes=3_000, block_bytes=9_000, backlog_bytes=20_000)
 
 
 class Target(Protocol):
@@ -47,7 +52,10 @@ class Target(Protocol):
     def generation(self) -> int: ...
 
     @property
-    def receiver(self) -> Receiver: ...
+    def snapshots(self) -> "SimSnapshots": ...
+
+    @property
+    def member(self) -> Member: ...
 
     def receive(self, nonce: bytes, message: Message) -> None: ...
 
@@ -73,22 +81,30 @@ class SimSnapshots:
         swapped: Callable[[KeyValue], None],
     ) -> None:
         self._scheduler, self._network = scheduler, network
-        self._directory, self._files = directory, files
+        self.directory = directory
         self._own, self._target, self._later = own, target, later
         self._act, self._swapped = act, swapped
         self._policy = SnapshotPolicy(
             directory,
             files,
             log,
+            now_s=lambda: scheduler.now_us / US_PER_S,
+            random_bytes=SimRandom(scheduler).bytes,
             entries_kept=options.log_entries_kept,
-            log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
-            compaction_step_pairs=COMPACTION_STEP_PAIRS,
+            sender_limits=SENDER_LIMITS,
         )
+        self._retention_bytes = 1000 * options.log_entries_kept
         self._thread = _SnapshotThread(later)
-        self._has_planned_work = False
+        self._is_compacting = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
-        self._is_take_wanted = False  # a send is waiting for a compaction to give way
+        directory.incoming.checkpoint_bytes = INCOMING_CHECKPOINT_BYTES
+
+    def retain_log(self, raft: StorageView, now_s: Callable[[], float]) -> None:
+        """Keep log for other members, but so little that some still need a snapshot."""
+        self._policy.retention = LogRetention(
+            self.directory, raft, now_s, bytes_max=self._retention_bytes
+        )
 
     # ------------------------------------------------------------ SnapshotService
 
@@ -101,8 +117,27 @@ class SimSnapshots:
             self._is_sending = True
             self._later(US_PER_MS, "snapshot send", self._send_next)
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        self._policy.begin_install(meta, done)
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
+        self._policy.begin_install(meta, done, keeps_log=keeps_log)
+
+        def adopt() -> None:
+            built = self.directory.adopt_incoming()
+            self._act(partial(self._policy.commit_install, built, self.end_install))
+
+        self._thread.submit("snapshot adopt", self._scheduler.uniform_us(0, 50 * US_PER_MS), adopt)
+
+    @property
+    def wants_discard(self) -> bool:
+        return self._policy.replacement.wants_discard
+
+    def discard(self) -> None:
+        def drop() -> None:
+            self._scheduler.record(f"m{self._own} deletes its state")
+            self._scheduler.coverage["state deleted before its replacement"] += 1
+            self._act(partial(self._policy.discard, self.directory.create_state(), self._swapped))
+            self._remove_old_state()
+
+        self._thread.submit("state discard", self._scheduler.uniform_us(0, 50 * US_PER_MS), drop)
 
     @property
     def stage(self) -> SnapshotStage:
@@ -110,18 +145,9 @@ class SimSnapshots:
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         result = self._policy.tick(applied, may_start=may_start)
-        if result.has_work and not self._has_planned_work:
-            self._has_planned_work = True
-            plan = self._policy.plan_work()
-            if plan.drop_older:
-                self._thread.submit("snapshot drop", 0, self._policy.drop_older)
-            if plan.take:
-                self._submit_take()
-            if plan.compact:
-                steps = self._policy.compact(lambda: self._is_take_wanted, lambda: False)
-                self._thread.submit("compaction", 0, partial(self._compact, steps))
-            else:
-                self._thread.submit("snapshot work done", 0, self._end_planned_work)
+        if result.may_compact and not self._is_compacting:
+            self._is_compacting = True
+            self._thread.submit("compaction", 0, partial(self._compact, self._policy.compact()))
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -142,98 +168,86 @@ class SimSnapshots:
         """Queue a compaction, as `faunadb compact` does."""
         self._policy.compactor.request()
 
+    def request_discard(self) -> None:
+        """Make the member ask for permission to delete its state and to receive a new one."""
+        self._policy.replacement.is_requested = True
+
     def _compact(self, steps: Iterator[Step]) -> None:
         """Run the next step of a compaction, and schedule the one after it."""
         step, resume = next(steps, None), partial(self._compact, steps)
         delay_us = self._scheduler.uniform_us(0, 10 * US_PER_MS)
         if step is None:
-            self._end_planned_work()
+            self._is_compacting = False
             return
         if step is Pause.SWITCHED:
             self._scheduler.record(f"m{self._own} compacted its state")
             self._scheduler.coverage["state compacted"] += 1
-            self._thread.submit("compaction old", US_PER_MS + delay_us, self._policy.remove_old)
+            self._remove_old_state()
         elif step is not Pause.YIELD:
-            self._thread.submit("compaction I/O", delay_us, step)
+            step()  # at once, so that a shutdown finds no open transaction; its time passes below
         self._thread.submit("compaction step", delay_us, resume)
 
-    # ------------------------------------------------------------ taking
-
-    def _end_planned_work(self) -> None:
-        self._has_planned_work = False
-
-    def _submit_take(self) -> None:
-        duration_us = self._scheduler.uniform_us(0, 300 * US_PER_MS)
-        self._thread.submit(
-            "snapshot take", duration_us, self._finish_take, begin=self._policy.begin_take
-        )
-
-    def _finish_take(self) -> None:
-        result = self._policy.finish_take()
-        if result is None:
-            return
-        snapshot = result.snapshot
-        self._scheduler.coverage["snapshot taken"] += snapshot is not None
-        self._scheduler.record(f"m{self._own} took {snapshot.path if snapshot else 'nothing'}")
-        for message in result.corrupt:
-            self._scheduler.record(f"m{self._own} {message}")
+    def _remove_old_state(self) -> None:
+        remove = partial(self._thread.submit, "old state", US_PER_MS, self._policy.remove_old)
+        self.directory.checkpoints.request(remove)
 
     # ------------------------------------------------------------ installing
 
-    def restart_recorded(self, token: Token) -> None:
-        """Continue an install after the WAL has persisted its restart record."""
-
-        def build() -> None:
-            built = self._policy.build_state(token)
-            self._later(
-                self._scheduler.uniform_us(0, 20 * US_PER_MS), "snapshot swap", partial(swap, built)
-            )
-
-        def swap(built: BuiltState) -> None:
-            self._scheduler.record(f"m{self._own} installs a snapshot")
-            self._act(partial(self._policy.swap_state, token, built, self._swapped))
-            self._policy.end_install(token)
-            self._thread.submit("snapshot old", US_PER_MS, self._policy.remove_old)
-
-        self._thread.submit("snapshot build", self._scheduler.uniform_us(0, 100 * US_PER_MS), build)
+    def end_install(self) -> None:
+        """End an install once the log continues the new state."""
+        self._scheduler.record(f"m{self._own} installs a snapshot")
+        self._policy.end_install(self._swapped)
+        self._remove_old_state()
 
     # ------------------------------------------------------------ sending
 
     def _send_next(self) -> None:
-        is_compacting = self._policy.compactor.is_running
-        self._is_take_wanted = is_compacting and self._policy.find(self._sends[0][0]) is None
-        if self._is_take_wanted:
-            self._later(5 * US_PER_MS, "snapshot send", self._send_next)
-            return
         request, done = self._sends.popleft()
-        if self._policy.find(request) is None:
-            self._submit_take()
-            self._thread.submit("snapshot find", 0, partial(self._begin_transfer, request, done))
-        else:
-            self._begin_transfer(request, done)
-
-    def _begin_transfer(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
-        snapshot, target = self._policy.find(request), self._target(request.to)
-        if snapshot is None or target is None or not self._connected(request.to):
+        target = self._target(request.to)
+        if target is None:
             self._finished(done, ok=False)
             return
-        self._policy.begin_send(request.to, snapshot)
-        source = ChunkReader(self._files, snapshot)
-        transfer = _Transfer(self._own, self._directory.identity.nonce, snapshot, source, target)
-        self._advance_transfer(transfer, done)
+        offer = self.directory.offer(self._policy.compactor.packed_bytes())
+        link = _Link(self._own, self.directory.identity.nonce, offer, target)
+        self._advance(link, request, done)
 
-    def _advance_transfer(self, transfer: "_Transfer", done: Callable[[bool], None]) -> None:
-        """Schedule the next step of a transfer, or end it if it is finished or interrupted."""
-        target = transfer.target
-        if transfer.succeeded is not None or not self._connected(target.id) or transfer.is_stale:
-            transfer.source.close()
-            self._policy.end_send()
-            if transfer.is_source_corrupt:
-                self._directory.snapshots.discard(transfer.snapshot)
-            self._finished(done, ok=transfer.succeeded is True)
+    def _advance(self, link: "_Link", request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        """Schedule the next step of both sides, or end a finished or interrupted transfer."""
+        if link.succeeded is None and (link.is_stale or not self._connected(request.to)):
+            link.succeeded = False
+        try:
+            self._send_block(link, request)
+        except StreamAborted:
+            link.succeeded = False
+        if link.succeeded is not None:
+            if link.transfer is not None:
+                link.transfer.close()
+            self._finished(done, ok=link.succeeded)
             return
-        target.later(self._scheduler.uniform_us(200, 3_000), "snapshot step", transfer.step)
-        self._later(5 * US_PER_MS, "snapshot next", lambda: self._advance_transfer(transfer, done))
+        link.target.later(self._scheduler.uniform_us(200, 3_000), "snapshot step", link.step)
+        delay_us = self._scheduler.uniform_us(US_PER_MS, 20 * US_PER_MS)
+        self._later(delay_us, "snapshot next", partial(self._advance, link, request, done))
+
+    def _send_block(self, link: "_Link", request: SendSnapshot) -> None:
+        """Send the block that was read in the previous step, and read the next one."""
+        if link.acceptance is None or link.succeeded is not None:
+            return
+        if link.transfer is None:
+            after, index_min = link.acceptance.after, link.acceptance.index_min
+            index_min = max(index_min, request.index_min)
+            link.transfer = self._policy.outgoing.open(after, index_min, is_for_peer=True)
+        transfer, coverage = link.transfer, self._scheduler.coverage
+        transfer.sender.acknowledge(link.durable)
+        if link.reading is not None:
+            (read, block), link.reading = link.reading, None
+            transfer.end_block(read)
+            link.in_flight.append(encode(block))
+            coverage["snapshot block with changes"] += bool(block.changes)
+            is_resumed = block.after.resumption not in {0, block.position.resumption}
+            coverage["snapshot transfer resumed"] += is_resumed
+        if transfer.end_index is None and len(link.in_flight) < WINDOW_BLOCKS:
+            read = transfer.begin_block()
+            link.reading = read, read.run()
 
     def _connected(self, to: MemberId) -> bool:
         return self._network.reaches(self._own, to) and self._network.reaches(to, self._own)
@@ -250,7 +264,6 @@ class _Job(NamedTuple):
     label: str
     duration_us: int
     finish: Callable[[], None]
-    begin: Callable[[], bool]
 
 
 class _SnapshotThread:
@@ -261,27 +274,15 @@ class _SnapshotThread:
         self._jobs = deque[_Job]()
         self._is_busy = False
 
-    def submit(
-        self,
-        label: str,
-        duration_us: int,
-        finish: Callable[[], None],
-        *,
-        begin: Callable[[], bool] = lambda: True,
-    ) -> None:
-        """Queue a step that calls `begin` when it starts and `finish` after `duration_us`.
-
-        The step is skipped if `begin` returns False.
-        """
-        self._jobs.append(_Job(label, duration_us, finish, begin))
+    def submit(self, label: str, duration_us: int, finish: Callable[[], None]) -> None:
+        """Queue a step that calls `finish` when it has run for `duration_us`."""
+        self._jobs.append(_Job(label, duration_us, finish))
         self._start_next()
 
     def _start_next(self) -> None:
-        while self._jobs and not self._is_busy:
-            job = self._jobs.popleft()
-            if job.begin():
-                self._is_busy = True
-                self._later(job.duration_us, job.label, partial(self._finish, job))
+        if self._jobs and not self._is_busy:
+            job, self._is_busy = self._jobs.popleft(), True
+            self._later(job.duration_us, job.label, partial(self._finish, job))
 
     def _finish(self, job: _Job) -> None:
         job.finish()
@@ -289,21 +290,20 @@ class _SnapshotThread:
         self._start_next()
 
 
-class _Transfer:
-    """A snapshot transfer in progress. `succeeded` is None until the receiver has decided."""
+class _Link:
+    """The connection of a transfer. `succeeded` is None until either side has ended it."""
 
-    def __init__(
-        self,
-        sender: MemberId,
-        nonce: bytes,
-        snapshot: Snapshot,
-        source: ChunkReader,
-        target: Target,
-    ) -> None:
-        self.snapshot, self.source, self.target = snapshot, source, target
-        self.is_source_corrupt = False
-        self._sender, self._nonce, self._generation = sender, nonce, target.generation
-        self._offset: int | None = None
+    def __init__(self, sender: MemberId, nonce: bytes, offer: Offer, target: Target) -> None:
+        self._sender, self._nonce, self._offer = sender, nonce, offer
+        self.target, self._generation = target, target.generation
+        self.acceptance: Acceptance | None = None
+        self.transfer: Transfer | None = None
+        self.reading: tuple[BlockRead, Block] | None = None
+        self.in_flight = deque[bytes]()
+        self.durable = Position()
+        self._session = 0
+        self._meta: SnapshotMeta | None = None
+        self._is_delivered = False
         self.succeeded: bool | None = None
 
     @property
@@ -312,33 +312,38 @@ class _Transfer:
         return self.target.generation != self._generation
 
     def step(self) -> None:
-        """Deliver the next message. It fails if another sender has taken over the receiver."""
+        """Run the receiver's next step. Pairs that do not match their hash end the simulation."""
         if self.succeeded is not None or self.is_stale:
             return
         try:
-            self._deliver_next()
-        except (Malformed, Corrupt):
+            self._receive(self.target.snapshots.directory)
+        except Malformed:  # another sender has taken over the receiver
             self.succeeded = False
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
             self.succeeded = False
+        except Corrupt as error:
+            raise Violation(f"member {self._sender} sent a wrong snapshot: {error}") from error
 
-    def _deliver_next(self) -> None:
-        receiver, source = self.target.receiver, self.source
-        if self._offset is None:
-            self._offset = receiver.begin(source.manifest_block, source.digest)
-        elif self._offset < source.data_bytes:
-            self._offset = receiver.add(self._offset, self._chunk(self._offset))
-        else:
-            meta = receiver.finish().meta
-            self.succeeded = True
-            message = InstallSnapshot(self._sender, Term(meta.id.term), meta)
-            self.target.receive(self._nonce, message)
+    def _receive(self, directory: DataDirectory) -> None:
+        if self.acceptance is None:
+            index_min = directory.snapshot_index_min
+            self._session, after = directory.incoming.begin(self._offer, index_min)
+            self.acceptance = Acceptance(after, index_min)
+        elif self.in_flight:
+            block = decode(self.in_flight.popleft(), Block)
+            self.durable = directory.incoming.add(self._session, block)
+        elif self._meta is not None:
+            if self._is_delivered and self.target.member.core.installing is not self._meta:
+                self.succeeded = True
+        elif self.transfer is not None and self.transfer.end_index is not None:
+            self._meta = directory.incoming.finish(self._session)
+            self.target.later(0, "snapshot received", partial(self._deliver, self._meta))
 
-    def _chunk(self, offset: int) -> bytes:
-        try:
-            return self.source.chunk(offset)
-        except Corrupt:
-            self.is_source_corrupt = True
-            raise
+    def _deliver(self, meta: SnapshotMeta) -> None:
+        """Offer the snapshot to Raft, even if the connection has ended."""
+        self.target.receive(self._nonce, InstallSnapshot(self._sender, meta.id.term, meta))
+        self._is_delivered = True
+        if not self.is_stale and self.target.member.core.installing is not meta:
+            self.target.snapshots.directory.incoming.discard()

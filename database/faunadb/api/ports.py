@@ -15,6 +15,7 @@ from typing import Literal, Protocol
 
 import msgspec
 
+from faunadb.disk.stream.blocks import Position
 from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
@@ -104,14 +105,11 @@ class Database(Protocol):
 
 
 class SnapshotStream(msgspec.Struct, frozen=True):
-    """A snapshot's data from some offset on. The caller must always call `close`."""
+    """The remaining blocks of a snapshot. The caller must always call `close`."""
 
-    digest: str  # hex SHA-256 of the manifest
-    term: int
-    index: int
     incarnation: int
     incarnation_salt: str  # 32 hex digits
-    size_bytes: int  # of the entire snapshot, regardless of the offset
+    size_bytes: int  # an estimate for the entire snapshot
     chunks: AsyncGenerator[bytes, None]
     close: Callable[[], None]
 
@@ -154,15 +152,19 @@ class Administration(Protocol):
         """Report on the compaction of the state file. With `start`, queue one first."""
         ...
 
-    async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        """Open the newest verified snapshot, or the one with `digest`, at byte `offset`.
+    async def snapshot(self, after: Position, *, fresh: bool) -> SnapshotStream:
+        """Continue a snapshot after a block, or begin a new one if that is not possible.
 
-        With `fresh`, first take a snapshot that contains every write acknowledged before this call.
+        With `fresh`, the snapshot contains every write acknowledged before this call.
         """
         ...
 
     async def log(self, start: int) -> LogStream:
         """Open the log from index `start` up to at most the current commit index."""
+        ...
+
+    def record_archived(self, incarnation_salt: str, index: int) -> None:
+        """Keep the log after `index` for the archiver, unless that is of another incarnation."""
         ...
 
     def metrics(self) -> bytes: ...

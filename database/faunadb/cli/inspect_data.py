@@ -3,16 +3,18 @@
 After a quorum loss, use it to find the survivor with the highest last (term, index), which is the
 one to recover from. It also works on quarantined volumes.
 
-Note: the directory is never modified, and no lock file is created. A corrupt log is reported in the
-result instead of raising an error.
+Note: the directory is never modified, and no lock file is created. A corrupt log or checkpoint is
+reported in the result instead of raising an error.
 """
 
 from pathlib import Path
 from typing import Any
 
+from faunadb.disk.checkpoint import Checkpoint, read_checkpoint
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
-from faunadb.disk.snapshots import Snapshot, list_snapshots
+from faunadb.disk.ports import Description
+from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import LogScan, scan_log
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
@@ -21,7 +23,7 @@ from faunadb.raft.entries import Configuration, EntryKind, decode_configuration
 
 
 def inspect_directory(data_dir: Path) -> dict[str, Any]:
-    """Describe the directory's identity, log and snapshots, holding its lock while reading.
+    """Describe the directory's identity, log and checkpoint, under its lock.
 
     Raises `Corrupt` if the IDENTITY file is damaged, `DirectoryInUse` if a member is running, and
     OSError for I/O errors.
@@ -39,8 +41,8 @@ def inspect_directory(data_dir: Path) -> dict[str, Any]:
 def summarize_directory(data_dir: Path) -> dict[str, Any]:
     """Return a description that fits into a container's termination message.
 
-    `state` is "member" only if the directory has an intact log to recover from. Otherwise it is
-    "empty" or "corrupt". Raises `UnsupportedFormat`, `DirectoryInUse` or OSError.
+    `state` is "member" only if the directory has an intact log and a state to recover from.
+    Otherwise it is "empty" or "corrupt". Raises `UnsupportedFormat`, `DirectoryInUse` or OSError.
     """
     try:
         found = inspect_directory(data_dir)
@@ -52,7 +54,7 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
         return {"state": "empty"}
     keys = ("cluster_id", "member_id", "incarnation", "incarnation_salt")
     identity, log = {key: found[key] for key in keys}, found["log"]
-    if "corrupt" in log:
+    if "corrupt" in log or _lacks_state(found["checkpoint"]):
         return {"state": "corrupt", **identity}
     return {
         "state": "member" if log["last"]["index"] else "empty",
@@ -63,9 +65,11 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
     }
 
 
+def _lacks_state(checkpoint: dict[str, Any]) -> bool:
+    return bool(checkpoint["damaged"] or (checkpoint["index"] and not checkpoint["state"]))
+
+
 def _describe(files: Files, identity: Identity) -> dict[str, Any]:
-    snapshots, broken = list_snapshots(files, identity)
-    newest = snapshots[-1] if snapshots else None
     return {
         "state": "member",
         "cluster_id": identity.cluster_id.hex(),
@@ -73,32 +77,28 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
         "nonce": identity.nonce.hex(),
         "incarnation": identity.incarnation,
         "incarnation_salt": identity.incarnation_salt.hex(),
-        **_describe_log(files, identity, newest),
-        "snapshots": [
-            {
-                "term": snapshot.id.term,
-                "index": snapshot.id.index,
-                "incarnation": snapshot.manifest.incarnation,
-                "bytes": snapshot.manifest.data_bytes,
-            }
-            for snapshot in snapshots
-        ],
-        "broken_snapshots": broken,
+        **_describe_log(files, identity),
         "segments": [name for name in files.list("wal") if name.endswith(".wal")],
         "states": [name for name in files.list("") if name.startswith("state-")],
     }
 
 
-def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> dict[str, Any]:
-    """Describe the log's range and the latest configuration, or report the log as corrupt."""
+def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
+    """Describe the log, the checkpoint and the latest configuration, or report the damage.
+
+    A member cannot start without its checkpoint record, so damage to it counts as a corrupt log.
+    """
     try:
+        checkpoint = read_checkpoint(files)
         scan = scan_log(files, identity, WalLimits())
     except UnsupportedFormat:
         raise
     except Corrupt as error:
         return {"log": {"corrupt": f"{error.reason}: {error.detail}"}, "configuration": None}
+    newest = checkpoint.description
     configuration = _latest_configuration(scan, newest)
     return {
+        "checkpoint": _describe_checkpoint(checkpoint),
         "log": {
             "incarnation": scan.incarnation,
             "first": scan.entries[0].index if scan.entries else scan.last_index + 1,
@@ -112,21 +112,30 @@ def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> 
     }
 
 
-def _last_entry_id(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
-    """Return the last entry of the log or snapshot, as elections compare it (Raft paper 5.4.1)."""
-    ends = [(entry.term, entry.index) for entry in scan.entries[-1:]]
-    if newest is not None:
-        ends.append((newest.id.term, newest.id.index))
-    term, index = max(ends, default=(0, 0))
+def _describe_checkpoint(checkpoint: Checkpoint) -> dict[str, Any]:
+    return {
+        "state": state_path(checkpoint.state) if checkpoint.state else None,
+        "term": checkpoint.description.applied.term,
+        "index": checkpoint.description.applied.index,
+        "bytes": checkpoint.image.data_bytes,
+        "damaged": checkpoint.is_damaged,
+        "clean_shutdown": checkpoint.log_end is not None,
+    }
+
+
+def _last_entry_id(scan: LogScan, newest: Description) -> dict[str, int]:
+    """Return the last entry of the log or state, as elections compare it (Raft paper 5.4.1)."""
+    ends = [newest.applied, *(entry.id for entry in scan.entries[-1:])]
+    term, index = max((end.term, end.index) for end in ends)
     return {"term": term, "index": index}
 
 
-def _latest_configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | None:
+def _latest_configuration(scan: LogScan, newest: Description) -> Configuration | None:
     """Return the latest configuration in the directory, whether or not it is committed."""
     for entry in reversed(scan.entries):
         if entry.kind is EntryKind.CONFIGURATION:
             return decode_configuration(entry.payload)
-    return newest.manifest.configuration if newest is not None else None
+    return newest.configuration
 
 
 def _describe_configuration(configuration: Configuration) -> dict[str, Any]:

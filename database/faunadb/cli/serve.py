@@ -1,6 +1,5 @@
 """`faunadb serve` and its query workers. `faunadb dev` shares some of the options."""
 
-import os
 import uuid
 from dataclasses import fields
 from pathlib import Path
@@ -277,14 +276,13 @@ JWKS_ALLOW_OPTION = click.option(
     help="Number of recently written keys to cache for event feeds and streams.",
 )
 @click.option(
-    "--snapshot-log-mib",
-    "snapshot_log_mib",
-    type=click.IntRange(min=1),
-    default=Tuning.snapshot_log_mib,
-    show_default=True,
+    "--log-retention-mib",
+    "log_retention_mib",
+    type=click.IntRange(min=0),
+    default=Tuning.log_retention_mib,
     metavar="MIB",
-    help="Least amount of log after which a snapshot is taken. By default it depends on the "
-    "size of the volume.",
+    help="Most log to keep for lagging members and the archiver. The default is an eighth of the "
+    "volume, and at most 4096.",
 )
 @JWKS_ALLOW_OPTION
 def serve(**options: Any) -> None:
@@ -318,7 +316,6 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         peer_listen=options["peer_listen"],
         tls_dir=options["tls_dir"],
         client_tls_dir=options["client_tls_dir"],
-        pod_uid=os.environ.get("POD_UID"),
         log_format=options["log_format"],
         log_level=options["log_level"],
         tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),

@@ -1,9 +1,9 @@
 """The LMDB implementation of `KeyValue`, which stores a member's state.
 
-Transactions are atomic but not durable: durability comes from the WAL. LMDB runs without fsync and
-writes with `pwrite` rather than through its mapping. A process crash therefore leaves only complete
-transactions, and `force_sync` reports I/O errors. Every stored value starts with a CRC32C of its
-key and value. A mismatch raises `Corrupt`, so damaged data is never returned.
+Transactions are atomic but not durable: durability comes from the WAL and from checkpoints. LMDB
+runs without fsync and writes with `pwrite` rather than through its mapping. Every stored value
+starts with a CRC32C of its key and value. A mismatch raises `Corrupt`, so damaged data is never
+returned.
 
 A search also depends on keys that it does not return, and LMDB verifies none of them. Every search
 therefore verifies the pairs on both sides of the position that it reached, and that the wanted key
@@ -15,7 +15,9 @@ Invariants:
   search, and never overwrites or deletes a pair that it has not verified.
 - Only the `disk` package imports lmdb.
 - A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
-  a microsecond.
+  a microsecond. The exception is the pin of a checkpoint.
+- A member opens each state once, and never opens its lock file otherwise. Closing any descriptor of
+  that file drops the process's POSIX locks, and its pins then look like dead readers.
 
 Note: an open reader prevents page reuse and makes the file grow (safety rule 19,
 docs/internals/safety.md). The map size is fixed at 1 TiB, because `set_mapsize` would crash readers
@@ -28,6 +30,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from itertools import chain
 from pathlib import Path
 from types import TracebackType
@@ -37,7 +40,15 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Description, Usage
+from faunadb.disk.lmdb_pages import PageScan
+from faunadb.disk.ports import (
+    DATA_NAME,
+    PACE_BYTES,
+    Describe,
+    Description,
+    StateImage,
+    Usage,
+)
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
@@ -45,7 +56,8 @@ MAP_BYTES = 1 << 40
 READERS_MAX = 512
 CACHED_READERS = 16
 META_PAGES = 2  # one for each of the last two transactions
-GROWTH_BYTES_MIN = 64 << 20  # growth that is always allowed during a copy
+LOCK_NAME = "lock.mdb"
+WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_POLL_S = 0.1  # interval between cancellation checks
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
@@ -76,7 +88,7 @@ class LmdbEngine:
 
     def __init__(self, root: Path, path: str, *, map_bytes: int = MAP_BYTES) -> None:
         self._root, self.path = root, path
-        self._written = 0
+        self._written = self._page_bytes = 0
         try:
             self._env: Any = lmdb.open(
                 str(root / path),
@@ -94,19 +106,33 @@ class LmdbEngine:
             raise Corrupt("state", f"{path} is not a valid LMDB database: {error}") from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._env.reader_check()
+        # Linux reports a write error to the descriptors that were open when it happened.
+        self._file = DirectoryFile(os.open(root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC))
+        os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
 
     def read(self) -> "LmdbReader":
         return LmdbReader(self._env)
+
+    def read_in_bulk(self) -> "LmdbBulkReader":
+        return LmdbBulkReader(self._env, self._file)
 
     def write(self) -> "LmdbWriter":
         return LmdbWriter(self, self._env)
 
     def force_sync(self) -> None:
-        try:
-            self._env.sync(True)  # noqa: FBT003 - lmdb takes it by position
-        except lmdb.Error as error:
-            raise _as_oserror(error) from error
+        """Write the file out in steps, so that the log's syncs get their turn, and then sync it."""
+        size = self._file.size()
+        step = max(PACE_BYTES, size // WRITE_OUT_STEPS_MAX)
+        for start in range(0, size, step):
+            self._file.write_out(step, start)
+        self._file.fdatasync()
+
+    def pin(self) -> "LmdbPin":
+        status = os.fstat(self._file.fd)
+        head = self._file.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
+        # The file ends before the last page if LMDB has allocated pages that it never wrote.
+        size = min(status.st_size, self.data_bytes())
+        return LmdbPin(self._env, StateImage(head, size, status.st_ino))
 
     def data_bytes(self) -> int:
         info = self._env.info()
@@ -125,6 +151,9 @@ class LmdbEngine:
     def written_bytes(self) -> int:
         return self._written
 
+    def page_bytes(self) -> int:
+        return self._page_bytes
+
     def reader_check(self) -> int:
         """Release the reader slots of dead processes and return their number."""
         return int(self._env.reader_check())
@@ -141,48 +170,31 @@ class LmdbEngine:
             "last_transaction": int(info["last_txnid"]),
         }
 
-    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Write a consistent copy of the committed data to `path`. See `Engine.copy_to`.
-
-        Unlike LMDB's own copy, this does not read through the mapping. With little memory, that
-        would evict the pages that queries need and block the event loop on disk reads. In
-        measurements, it caused a leader election every two seconds.
-        """
-        limit = max(self.data_bytes() * 5 // 4, self.data_bytes() + GROWTH_BYTES_MIN)
-        source = DirectoryFile(os.open(self._root / self.path / DATA_NAME, _READ))
-        target = DirectoryFile(os.open(self._root / path, _WRITE, 0o600))
-        try:
-            write_lock = self._env.begin(write=True)
-            try:
-                reader = self._env.begin()
-                head = source.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
-                size = self.data_bytes()
-            finally:
-                write_lock.abort()
-            try:
-                target.pwrite(head, 0)
-                for start in range(len(head), size, PACE_BYTES):
-                    length = min(PACE_BYTES, size - start)
-                    _copy_range(source, target, start, length)
-                    target.write_out(length, start)
-                    target.drop_cache(length, start)
-                    check_cancelled()
-                    if self.data_bytes() > limit:
-                        raise CopyAborted("the state grew by more than 25% during the copy")
-            finally:
-                reader.abort()
-        except lmdb.Error as error:
-            raise _as_oserror(error) from error
-        finally:
-            source.close()
-            target.close()
-
     def close(self) -> None:
         self._env.close()
+        self._file.close()
 
-    def count_written(self, byte_count: int) -> None:
-        """Add a committed transaction's bytes to `written_bytes`."""
+    def count_written(self, byte_count: int, places: int) -> None:
+        """Count a commit that stored `byte_count` bytes and changed the tree in so many places."""
+        stat = self._env.stat()
+        leaves = min(places, stat["leaf_pages"])
+        branches = min(places * max(0, stat["depth"] - 1), stat["branch_pages"])
         self._written += byte_count
+        self._page_bytes += byte_count + (leaves + branches + META_PAGES) * stat["psize"]
+
+
+class LmdbPin:
+    """A read transaction that stays open. Implements `Pin`."""
+
+    def __init__(self, env: Any, image: StateImage) -> None:
+        self._env, self._txn, self.image = env, env.begin(), image
+
+    def is_held(self) -> bool:
+        slots = (line.split() for line in self._env.readers().splitlines())  # pid, thread, txnid
+        return [str(os.getpid()), str(self._txn.id())] in (slot[::2] for slot in slots)
+
+    def release(self) -> None:
+        self._txn.abort()
 
 
 class LmdbReader:
@@ -237,15 +249,50 @@ class LmdbReader:
         return scan(self._txn, start, _AFTER_ALL_KEYS if end is None else end)
 
 
+class LmdbBulkReader(LmdbReader):
+    """A reader whose scans to the end of the state do not fill the page cache.
+
+    Such a scan verifies the checksums and the order of its pairs, but not that none is missing.
+    """
+
+    __slots__ = ("_file", "_pages")
+
+    def __init__(self, env: Any, file: DirectoryFile) -> None:
+        super().__init__(env)
+        self._file = file
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        self._pages = PageScan(self._file.fd, self._env.stat()["psize"], self._txn.id())
+        return self
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        if end is not None or reverse:
+            return super().scan(start, end, reverse=reverse)
+        return _verified_pairs(self._pages.pairs(start))
+
+
+def _verified_pairs(stored_pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    last = b""
+    for key, stored in stored_pairs:
+        value = _verified_value(key, stored)
+        if key <= last:
+            raise _misplaced(key)
+        yield key, value
+        last = key
+
+
 class LmdbWriter(LmdbReader):
     """A write transaction. It commits on exit, or aborts if an exception was raised."""
 
-    __slots__ = ("_byte_count", "_engine")
+    __slots__ = ("_byte_count", "_engine", "_places")
 
     def __init__(self, engine: LmdbEngine, env: Any) -> None:
         super().__init__(env)
         self._engine = engine
-        self._byte_count = 0
+        self._byte_count = self._places = 0
 
     def __enter__(self) -> Self:
         self._txn = self._env.begin(write=True)
@@ -270,12 +317,12 @@ class LmdbWriter(LmdbReader):
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._engine.count_written(self._byte_count)
+        self._engine.count_written(self._byte_count, self._places)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
-            _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
+            self._places += _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
@@ -285,6 +332,7 @@ class LmdbWriter(LmdbReader):
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
             for key in keys:
+                self._places += 1
                 if self.get(key) is not None and not self._txn.delete(key):
                     raise _misplaced(key)
         except _CORRUPTION_ERRORS as error:
@@ -302,6 +350,23 @@ class LmdbEngines:
     def open(self, path: str) -> LmdbEngine:
         return LmdbEngine(self._root, path, map_bytes=self._map_bytes)
 
+    def revert(self, path: str, image: StateImage) -> bool:
+        try:
+            fd = os.open(self._root / path / DATA_NAME, os.O_RDWR | os.O_CLOEXEC)
+        except FileNotFoundError:
+            raise Corrupt("state", f"{path} has no data file") from None
+        with closing(DirectoryFile(fd)) as file:
+            status = os.fstat(fd)
+            if status.st_size < image.data_bytes:
+                raise Corrupt(
+                    "state", f"{path} has {status.st_size} bytes, expected {image.data_bytes}"
+                )
+            file.pwrite(image.head, 0)
+        # While a worker of the last process has this file open, LMDB would keep the transaction
+        # number in it, and select the meta page by that number.
+        (self._root / path / LOCK_NAME).unlink(missing_ok=True)
+        return status.st_ino == image.inode
+
     def describe(self, path: str, describe: Describe) -> Description:
         env = _open_copy(self._root / path)
         try:
@@ -316,18 +381,6 @@ class LmdbEngines:
         if (self._root / path / DATA_NAME).stat().st_size <= CHECK_IN_PROCESS_BYTES_MAX:
             return check_integrity(self._root / path)
         return check_in_subprocess(self._root / path, check_cancelled)
-
-
-def _copy_range(source: DirectoryFile, target: DirectoryFile, start: int, length: int) -> None:
-    """Copy a byte range inside the kernel. The range may extend past the end of `source`."""
-    os.lseek(target.fd, start, os.SEEK_SET)
-    end = start + length
-    while start < end:
-        moved = os.sendfile(target.fd, source.fd, start, end - start)
-        if not moved:
-            target.truncate(end)  # pages that LMDB allocated but never wrote or referenced
-            return
-        start += moved
 
 
 def check_integrity(path: Path) -> int:
@@ -357,7 +410,7 @@ def check_integrity(path: Path) -> int:
 
 
 def _drop_page_cache(path: Path) -> None:
-    """Evict a snapshot from the page cache, where it would displace the live state."""
+    """Evict a checked file from the page cache, which counts toward the memory limit."""
     file = DirectoryFile(os.open(path, _READ))
     file.drop_cache(0, 0)  # length 0 means the entire file
     file.close()
@@ -536,14 +589,16 @@ def _verify_gap(txn: Any, below: bytes, above: bytes) -> None:
             raise _misplaced(above)
 
 
-def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
+def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> int:
     """Store pairs that are in key order, and verify the neighbours between which each one lands.
 
     Each is verified after it is stored, because an earlier search could take another path through
-    the tree. Raises `Corrupt`, which must abort the transaction.
+    the tree. Returns the number of runs of adjacent pairs. Raises `Corrupt`, which must abort the
+    transaction.
     """
     last: tuple[bytes, bytes] | None = None
     above = b""  # the key after `last`
+    runs = 0
     for pair in pairs:
         key = pair[0]
         replaced = cursor.replace(*pair)
@@ -551,6 +606,7 @@ def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
             _verified_value(key, replaced)
         below = cursor.item() if cursor.prev() else None
         if below is None or below != last or key >= above:
+            runs += 1
             if below is not None:
                 _verified_value(*below)
                 if below[0] >= key:
@@ -562,6 +618,7 @@ def _put_verified(cursor: Any, pairs: list[tuple[bytes, bytes]]) -> None:
             if above <= key:
                 raise _misplaced(above)
         last = pair
+    return runs
 
 
 def _verified_value(key: bytes, stored: bytes) -> bytes:

@@ -1,14 +1,14 @@
-"""The storage engine interfaces that recovery and snapshots depend on.
+"""The storage engine interfaces that recovery and checkpoints depend on.
 
 They are implemented by `lmdb_engine` and by the simulator's in-memory engine. An engine has its own
-subdirectory of the data directory and keeps its data in a single file, `data.mdb`. A snapshot is a
-copy of that file, and a state is rebuilt by copying it back.
+subdirectory of the data directory and keeps its data in a single file, `data.mdb`.
 
-Note: an engine's commits are not durable. The marker files in `state_dirs.py` decide whether a
-state may be reopened after a crash. Its contents alone never do.
+Note: an engine's commits are not durable. After a crash, a state may be opened only once it has
+been reverted to a checkpoint (`checkpoint.py`).
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 import msgspec
@@ -37,18 +37,38 @@ class Usage(msgspec.Struct, frozen=True):
     pairs: int
 
 
+class StateImage(msgspec.Struct, frozen=True):
+    """The facts that `Engines.revert` needs to return a data file to one committed version."""
+
+    head: bytes = b""  # the beginning of the file, which leads to all pages of that version
+    data_bytes: int = 0
+    inode: int = 0
+
+
+class Pin(Protocol):
+    """Protection of one committed version: no later commit overwrites its pages."""
+
+    image: StateImage
+
+    def is_held(self) -> bool:
+        """Return False if another process has removed the protection."""
+        ...
+
+    def release(self) -> None: ...
+
+
 Describe = Callable[[Reader], Description]
-
-
-class CopyAborted(Exception):
-    """A copy was abandoned because the state grew too much or the member is shutting down.
-
-    See safety rule 19 in docs/internals/safety.md.
-    """
 
 
 class Engine(KeyValue, Protocol):
     """An open state database."""
+
+    def read_in_bulk(self) -> AbstractContextManager[Reader]:
+        """Return a reader for a copy of the whole state, which spares the pages that queries need.
+
+        Enter it on the thread that commits. Only the state hash proves that it has missed no pair.
+        """
+        ...
 
     def data_bytes(self) -> int:
         """Return the size of the data, including free pages."""
@@ -60,12 +80,12 @@ class Engine(KeyValue, Protocol):
         """Return the total number of bytes written since the state was opened."""
         ...
 
-    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Write a consistent copy of the data to the file `path`, without syncing it.
+    def page_bytes(self) -> int:
+        """Estimate the size of the pages written since the state was opened, reused or not."""
+        ...
 
-        `check_cancelled` is called between chunks and may raise to cancel. Raises `CopyAborted` if
-        the data grows by more than a quarter during the copy.
-        """
+    def pin(self) -> Pin:
+        """Pin the last commit. Call this on the thread that commits."""
         ...
 
     def reader_check(self) -> int:
@@ -80,6 +100,14 @@ class Engines(Protocol):
 
     def open(self, path: str) -> Engine:
         """Open the state in the directory `path`, creating an empty one if there is no data."""
+        ...
+
+    def revert(self, path: str, image: StateImage) -> bool:
+        """Return a state that is not open to a version that was synced, and pinned ever since.
+
+        Returns False if the data file is a copy of the one that was pinned. Raises `Corrupt` if it
+        is missing or too short.
+        """
         ...
 
     def describe(self, path: str, describe: Describe) -> Description:

@@ -1,47 +1,52 @@
 """Startup recovery of a data directory (safety rules 14-17 and 20, docs/internals/safety.md).
 
-1. Read the WAL (`wal/scan.py`), the snapshot manifests and the state's marker files.
+1. Read the checkpoint and the WAL (`wal/scan.py`).
 2. Raise `Corrupt` if there is evidence that durable data is missing.
-3. Start a new incarnation if IDENTITY has a later one than the log.
-4. If the state is not trusted, rebuild it by copying the newest snapshot that verifies.
-5. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
+3. Return the state to its checkpoint. If it is damaged, continue without a state, which the leader
+   replaces (safety rule 35). Only a log that was never compacted can rebuild it.
+4. Take a checkpoint. The last process may have replaced CHECKPOINT without syncing the directory,
+   and a power loss would then bring back an earlier checkpoint, which has no pin.
+5. Start a new incarnation if IDENTITY has a later one than the log.
+6. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
    durable before the member acts on it.
 
-Four things prove that a log entry was once durable: the commit index in an earlier frame, the log
-position in CLEAN, the applied index of a trusted state, and the index of a snapshot that this
-member took itself.
+Three things prove that a log entry was once durable: the commit index in an earlier frame, the end
+of the log at a clean shutdown, and the applied index of the checkpoint.
 
-Note: a *received* snapshot that is ahead of the log is no such proof. Its installation was
+Note: a *received* checkpoint that is ahead of the log is no such proof. Its installation was
 interrupted before the log recorded it, and recovery completes the installation.
 """
 
-import contextlib
+import sys
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
+from faunadb.disk.checkpoint import Checkpoint, Checkpointer, read_checkpoint, write_checkpoint
 from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
 from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
-from faunadb.disk.ports import DATA_NAME, Describe, Description, Engine, Engines
-from faunadb.disk.snapshot_transfer import RECEIVING
-from faunadb.disk.snapshots import (
-    TAKING,
-    Snapshot,
-    Snapshots,
-    copy_verified,
-    is_snapshot_name,
-    list_snapshots,
-    verified_chunks,
-)
-from faunadb.disk.space import last_reserve_bytes
-from faunadb.disk.state_dirs import StateDirs
+from faunadb.disk.live_state import LiveState
+from faunadb.disk.ports import Describe, Description, Engines
+from faunadb.disk.space import checkpoint_bytes, last_reserve_bytes
+from faunadb.disk.state_dirs import StateDirs, state_path
+from faunadb.disk.stream.incoming import remove_incoming
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
 from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
 from faunadb.errors import Corrupt, UnsupportedFormat
 from faunadb.ports import Files, Identity, Recovered
-from faunadb.raft.entries import HardState, Index, MemberId, Term
+from faunadb.raft.entries import (
+    EntryId,
+    EntryKind,
+    HardState,
+    Index,
+    MemberId,
+    SnapshotMeta,
+    Term,
+    decode_configuration,
+)
+from faunadb.state_machine import StateMachine
 
 
 class RecoveryResult(msgspec.Struct, frozen=True):
@@ -49,10 +54,9 @@ class RecoveryResult(msgspec.Struct, frozen=True):
 
     recovered: Recovered
     wal: Wal
-    engine: Engine
+    state: LiveState
+    checkpoints: Checkpointer
     states: StateDirs
-    state_number: int
-    snapshots: Snapshots
     notes: tuple[str, ...]
 
 
@@ -61,150 +65,155 @@ def recover(
     engines: Engines,
     identity: Identity,
     *,
-    boot: Boot,
     describe: Describe,
     random_bytes: Callable[[int], bytes],
     limits: WalLimits,
-    pause: Callable[[], None],
     begin: BeginIncarnation | None,
+    verify: bool,
 ) -> RecoveryResult:
     """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    scan = scan_log(files, identity, limits)
-    retained, notes = list_snapshots(files, identity)
+    notes: list[str] = []
+    states, checkpoint = StateDirs(files, engines), read_checkpoint(files)
+    scan = scan_log(files, identity, limits, checkpoint.description.applied.index)
     if scan.torn_tail:
         notes.append(scan.torn_tail)
-    states = StateDirs(files, engines, boot)
-    number = states.current()
     _remove_temporary_files(files)  # only now that the formats of the other files are known
-    _check_tail(scan, retained, states, number)
-    scan = _finish_installation(scan, retained)
-    _check_snapshot_meets_log(scan, retained, notes)
-    if number and has_crashed(files):
-        states.invalidate(number)
-        notes.append("the previous process crashed while using the state: rebuilding")
-    if needs_new_incarnation(scan, identity):
-        scan, note = begin_incarnation(scan, retained, identity, begin)
+    if scan.newest is None and (states.newest() or checkpoint.state):
+        raise Corrupt("log", "the directory contains a state but no log")
+    _check_tail(scan, checkpoint)
+    if checkpoint.is_received and not _covers(scan, checkpoint.description.applied):
+        scan = _restart_log(scan, checkpoint.description.applied)
+    _check_applied(scan, checkpoint.description.applied)
+    wal = Wal(files, identity, scan.start, random_bytes, limits) if scan.newest is None else None
+    is_recovering = needs_new_incarnation(scan, identity)
+    has_peers = not (verify or is_recovering) and _has_other_voters(scan, checkpoint, identity)
+    opener = _StateOpener(files, engines, describe, notes, has_peers=has_peers)
+    state, lost = opener.open(checkpoint, scan, verify=verify)
+    states.remove(lambda other: other > state.number)  # a partial copy may have filled the disk
+    checkpoints = Checkpointer(
+        files,
+        state,
+        describe,
+        due_bytes=checkpoint_bytes(limits.segment_bytes),
+        is_received=checkpoint.is_received,
+        archived=None if is_recovering else checkpoint.archived,
+        is_suspect=state.number == checkpoint.state
+        and (checkpoint.is_suspect or has_crashed(files)),
+        lost=lost,
+    )
+    states.remove(lambda other: other not in {state.number, checkpoints.durable.state})
+    description = checkpoints.durable.description
+    if is_recovering:
+        scan, note = begin_incarnation(scan, description.configuration, identity, begin)
         notes.append(note)
-    fresh = scan.newest is None
-    wal = Wal(files, identity, scan.start, random_bytes, limits) if fresh else None
-    state = _StateOpener(files, states, describe, notes)
-    engine, number, description, usable = state.open(number, scan, retained)
-    if states.is_trusted(number):
-        # An interrupted compaction may have left no space for the new segment.
-        states.remove(lambda other: other != number)
     if wal is None:  # opened late so that a corrupt directory gets no new segment
         wal = Wal(files, identity, scan.start, random_bytes, limits)
-    states.activate(number)
+    if checkpoints.is_received:  # the mark would hide a later loss of the log
+        checkpoints.is_received = False
+        checkpoints.request()
     if has_crashed(files):
         clear_crash_marker(files)
-    _remove_unusable_snapshots(files, usable)
-    snapshots = Snapshots(files, engines, identity, describe=describe, retained=usable, pause=pause)
     recovered = Recovered(
         hard_state=scan.hard_state,
-        snapshot=usable[-1].meta if usable else None,
+        snapshot=_snapshot_meta(description),
         entries=scan.entries,
         joined=scan.joined,
         state_applied=description.applied,
+        has_state=lost is None,
     )
-    return RecoveryResult(recovered, wal, engine, states, number, snapshots, tuple(notes))
+    return RecoveryResult(recovered, wal, state, checkpoints, states, tuple(notes))
+
+
+def _snapshot_meta(state: Description) -> SnapshotMeta | None:
+    """Describe a state as the snapshot on which Raft's log is based, unless it is empty."""
+    if state.configuration is None:
+        return None
+    return SnapshotMeta(state.applied, state.configuration, b"", state.configuration_id)
+
+
+def _has_other_voters(scan: LogScan, checkpoint: Checkpoint, identity: Identity) -> bool:
+    """Return whether another member can lead, according to the latest configuration."""
+    state = checkpoint.description
+    configuration = state.configuration
+    for entry in scan.entries:
+        if entry.kind is EntryKind.CONFIGURATION and entry.index > state.applied.index:
+            configuration = decode_configuration(entry.payload)
+    voters = (*configuration.voters, *configuration.voters_outgoing) if configuration else ()
+    return any(peer.id != identity.member_id for peer in voters)
 
 
 def _remove_temporary_files(files: Files) -> None:
-    """Remove unfinished files. A partly received snapshot is kept unless disk space is low."""
+    """Remove unfinished files. A partly received state is kept unless disk space is low.
+
+    It is also removed after a fatal signal, which a damaged page in it may have caused.
+    """
     present = files.list(DIRECTORY)
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
-    is_space_low = files.free_bytes() < last_reserve_bytes(files.total_bytes())
-    for path in (TAKING, RECEIVING) if is_space_low else (TAKING,):
-        if path in files.list(""):
-            files.remove(path)
-
-
-def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
-    """Remove every snapshot that is not in `usable`. The state no longer depends on them."""
-    good = {snapshot.path for snapshot in usable}
-    for name in files.list(""):
-        if is_snapshot_name(name) and name not in good:
-            files.remove(name)
-    files.fsync_directory("")
+    if has_crashed(files) or files.free_bytes() < last_reserve_bytes(files.total_bytes()):
+        remove_incoming(files)
 
 
 # ---------------------------------------------------------------- consistency checks
 
 
-def _check_tail(scan: LogScan, retained: list[Snapshot], states: StateDirs, number: int) -> None:
-    """Raise `Corrupt` if a snapshot or the CLEAN marker proves that the log was longer."""
-    if scan.newest is None:
-        if number or retained:
-            raise Corrupt("log", "the directory contains a state or a snapshot but no log")
+def _check_tail(scan: LogScan, checkpoint: Checkpoint) -> None:
+    """Raise `Corrupt` if a clean shutdown proves that the log was longer."""
+    clean = checkpoint.log_end
+    if clean is None or scan.newest is None:
         return
-    own = [snapshot.id.index for snapshot in retained if not snapshot.received]
-    if own and own[-1] > scan.last_index:
-        raise Corrupt(
-            "tail",
-            f"this member took a snapshot at {own[-1]}, but the log ends at {scan.last_index}",
-        )
-    clean = states.clean_marker(number) if number else None
-    if clean is None:
-        return
-    stopped = (clean.log.seq, clean.log.end, clean.log.crc)
-    truncated = scan.newest[0] < clean.log.seq or (
-        scan.newest[0] == clean.log.seq and scan.newest != stopped
+    stopped = (clean.seq, clean.end, clean.crc)
+    truncated = scan.newest[0] < clean.seq or (
+        scan.newest[0] == clean.seq and scan.newest != stopped
     )
-    if truncated or scan.last_index < clean.log.last_index:
+    if truncated or scan.last_index < clean.last_index:
         raise Corrupt(
             "tail",
-            f"the member stopped cleanly with a log up to {clean.log.last_index},"
+            f"the member stopped cleanly with a log up to {clean.last_index},"
             f" but the log ends at {scan.last_index}",
         )
 
 
-def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: list[str]) -> None:
-    """Raise `Corrupt` when entries between the newest snapshot and the log are missing."""
-    first_index = _first_index(scan)
-    if first_index > 1 and (not retained or retained[-1].id.index < first_index - 1):
-        details = "; ".join(notes) or "no snapshot exists"
+def _check_applied(scan: LogScan, applied: EntryId) -> None:
+    """Raise `Corrupt` if the checkpoint is ahead of the log or contradicts it."""
+    if applied.index > scan.last_index:
         raise Corrupt(
-            "snapshot",
-            f"the log begins at {first_index} and no snapshot covers earlier entries: {details}",
+            "tail", f"the state has applied {applied.index}, but the log ends at {scan.last_index}"
         )
+    known = entry_id_at(scan, applied.index)
+    if known is not None and known != applied:
+        raise Corrupt("log", f"the state has applied {applied}, but the log holds {known}")
 
 
-def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
-    """Restart the log after a received snapshot whose installation it does not record yet."""
-    if not retained:
-        return scan
-    newest = retained[-1]
-    known = entry_id_at(scan, newest.id.index)
-    matches = known == newest.id or (known is None and newest.id.index <= scan.last_index)
-    if matches:
-        return scan
-    if not newest.received:
-        raise Corrupt(
-            "snapshot", f"this member took a snapshot at {newest.id}, but the log holds {known}"
-        )
+def _covers(scan: LogScan, id_: EntryId) -> bool:
+    """Return whether the log contains the entry `id_` or begins after it."""
+    known = entry_id_at(scan, id_.index)
+    return known == id_ or (known is None and id_.index <= scan.last_index)
+
+
+def _restart_log(scan: LogScan, after: EntryId) -> LogScan:
     old = scan.hard_state
     hard_state = HardState(
-        term=Term(max(old.term, newest.id.term)),
-        vote=old.vote if old.term >= newest.id.term else MemberId(0),
-        commit=Index(max(old.commit, newest.id.index)),
+        term=Term(max(old.term, after.term)),
+        vote=old.vote if old.term >= after.term else MemberId(0),
+        commit=Index(max(old.commit, after.index)),
     )
     start = msgspec.structs.replace(
         scan.start,
         hard_state=hard_state,
         joined=True,
-        operations=(*scan.start.operations, Restart(newest.id)),
-        last_index=newest.id.index,
+        operations=(*scan.start.operations, Restart(after)),
+        last_index=after.index,
     )
     return msgspec.structs.replace(
         scan,
         hard_state=hard_state,
         joined=True,
         entries=(),
-        last_index=newest.id.index,
+        last_index=after.index,
         start=start,
     )
 
@@ -213,100 +222,94 @@ def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
 
 
 class _StateOpener:
-    """Opens the trusted state, or rebuilds it from the newest snapshot that verifies."""
+    """Opens the state at its checkpoint, or an empty one in place of a damaged state.
+
+    With `has_peers`, a leader can replace a state that cannot be rebuilt.
+    """
 
     def __init__(
-        self, files: Files, states: StateDirs, describe: Describe, notes: list[str]
+        self,
+        files: Files,
+        engines: Engines,
+        describe: Describe,
+        notes: list[str],
+        *,
+        has_peers: bool,
     ) -> None:
-        self._files, self._states, self._describe, self._notes = files, states, describe, notes
+        self._files, self._engines, self._describe, self._notes = files, engines, describe, notes
+        self._states, self._has_peers = StateDirs(files, engines), has_peers
 
     def open(
-        self, number: int, scan: LogScan, retained: list[Snapshot]
-    ) -> tuple[Engine, int, Description, list[Snapshot]]:
-        """Return the engine, its state number, its description and the usable snapshots."""
-        trusted = self._open_trusted(number)
-        if trusted is not None:
-            engine, description = trusted
-            if _can_resume(scan, retained, description):
-                return engine, number, description, retained
-            engine.close()
-            self._notes.append(
-                f"the state ends at {description.applied.index}: rebuilding from a snapshot"
+        self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool
+    ) -> tuple[LiveState, Checkpoint | None]:
+        """Return the state and None, or an empty placeholder and the record of the lost state."""
+        state = self._resume(checkpoint, scan, verify=verify)
+        if isinstance(state, LiveState):
+            return state, None
+        if _first_index(scan) <= 1:
+            self._notes += [f"{state}: rebuilding"] if checkpoint.state else []
+            write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
+            number, _ = self._states.prepare()  # first, so that no number is reused
+            self._states.remove(lambda other: other != number)
+            return LiveState(self._states.open(number), number), None
+        if checkpoint.description.applied.index < _first_index(scan) - 1:
+            raise Corrupt(
+                "checkpoint", f"the log begins at {_first_index(scan)}, after the checkpoint"
             )
-            self._free_space(number, retained)
-        return self._build(scan, list(retained))
+        if not self._has_peers:
+            raise Corrupt(
+                "state",
+                f"{state}, and no other voter can replace it. The files were left as they are."
+                " Restore a backup, or recover from a member whose state is intact",
+            )
+        self._notes.append(f"{state}: waiting for a snapshot from the leader")
+        number, _ = self._states.prepare()
+        lost = msgspec.structs.replace(checkpoint, is_damaged=bool(checkpoint.state))
+        return LiveState(self._states.open(number), number), lost
 
-    def _free_space(self, number: int, retained: list[Snapshot]) -> None:
-        """Invalidate the old state if an intact snapshot replaces it and both do not fit."""
-        reserve_bytes = last_reserve_bytes(self._files.total_bytes())
-        needed_bytes = retained[-1].manifest.data_bytes + reserve_bytes if retained else 0
-        if self._files.free_bytes() < needed_bytes:
-            with contextlib.suppress(Corrupt):  # `_build` reports the corruption
-                for _ in verified_chunks(self._files, retained[-1]):
-                    pass
-                self._states.invalidate(number)
-
-    def _open_trusted(self, number: int) -> tuple[Engine, Description] | None:
-        """Open the state, or return None if it is untrusted or unreadable."""
-        if not self._states.is_trusted(number):
-            if number:
-                self._notes.append(
-                    "the state is damaged, or was not synced before the machine stopped: rebuilding"
-                )
-            return None
-        engine: Engine | None = None
+    def _resume(self, checkpoint: Checkpoint, scan: LogScan, *, verify: bool) -> LiveState | str:
+        """Return the state at its checkpoint, or the reason that it cannot be used."""
+        applied, crashed = checkpoint.description.applied.index, has_crashed(self._files)
+        if not checkpoint.state:
+            return "the state has been deleted"
+        if applied < _first_index(scan) - 1:
+            return f"the state ends at {applied}, before the log begins"
+        # The check cannot find all damage. Without peers, a state that passes it is the best one.
+        if self._has_peers and checkpoint.is_damaged:
+            return "an earlier start found that the state is damaged"
+        if self._has_peers and crashed and checkpoint.is_suspect:
+            return "the state has failed again before a scrub could verify it"
         try:
-            engine = self._states.open(number)
-            return engine, _describe_engine(engine, self._describe)
+            state = self._open(checkpoint, verify=verify or crashed or checkpoint.is_damaged)
+        except UnsupportedFormat:
+            raise
         except Corrupt as error:
-            if engine is not None:
-                engine.close()
-            if isinstance(error, UnsupportedFormat):
-                raise
-            self._states.invalidate(number)
-            self._notes.append(f"{error.detail}: rebuilding")
-            return None
+            return error.detail
+        if crashed:
+            self._notes.append("the previous process found damage, but the checkpoint is intact")
+        return state
 
-    def _build(
-        self, scan: LogScan, retained: list[Snapshot]
-    ) -> tuple[Engine, int, Description, list[Snapshot]]:
-        first_index = _first_index(scan)
-        while retained and retained[-1].id.index >= first_index - 1:
-            number, path = self._states.prepare_rebuild()
-            try:
-                copy_verified(self._files, retained[-1], f"{path}/{DATA_NAME}")
-            except Corrupt as error:
-                self._notes.append(str(error))
-                retained.pop()
-                continue
-            engine = self._states.open(number)
-            return engine, number, _describe_engine(engine, self._describe), retained
-        _check_snapshot_meets_log(scan, retained, self._notes)
-        number, _ = self._states.prepare_rebuild()
-        engine = self._states.open(number)
-        return engine, number, _describe_engine(engine, self._describe), []
-
-
-def _describe_engine(engine: Engine, describe: Describe) -> Description:
-    with engine.read() as reader:
-        return describe(reader)
-
-
-def _can_resume(scan: LogScan, retained: list[Snapshot], description: Description) -> bool:
-    """Return whether a trusted state can be brought up to date from the log alone.
-
-    Raises `Corrupt` if the state is ahead of the log or contradicts it.
-    """
-    applied = description.applied
-    if applied.index > scan.last_index:
-        raise Corrupt(
-            "tail", f"the state has applied {applied.index}, but the log ends at {scan.last_index}"
-        )
-    known = entry_id_at(scan, applied.index)
-    if known is not None and known != applied:
-        raise Corrupt("state", f"the state has applied {applied}, but the log holds {known}")
-    installed = retained[-1].id.index if retained else 0
-    return applied.index >= max(_first_index(scan) - 1, installed)
+    def _open(self, checkpoint: Checkpoint, *, verify: bool) -> LiveState:
+        path = state_path(checkpoint.state)
+        is_copy = not self._engines.revert(path, checkpoint.image)
+        # A file-by-file copy of a running member can have a data file that is newer than its
+        # checkpoint.
+        if is_copy and checkpoint.log_end is None:
+            self._notes.append(f"{path} was copied without a clean shutdown: verifying it")
+            verify = True
+        if verify:
+            self._engines.check(path, lambda: None)
+        with ExitStack() as on_error:
+            engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
+            with engine.read() as reader:
+                found = self._describe(reader)
+            if found != checkpoint.description:
+                raise Corrupt("state", f"the state at {found.applied} differs from its checkpoint")
+            # `describe` has checked the feature level.
+            if verify and (machine := StateMachine(engine, sys.maxsize)).record.applied_index:
+                machine.verify_hash(b"", None)
+            on_error.pop_all()
+        return LiveState(engine, checkpoint.state)
 
 
 def _first_index(scan: LogScan) -> int:

@@ -43,7 +43,7 @@ from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.router import Router
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers
-from faunadb.node.state.reads import LocalReads
+from faunadb.node.state.reads import LocalReads, no_state_error
 from faunadb.node.tenants.admission import TenantAdmission
 from faunadb.node.tenants.budget import SMALL_BYTES, MemoryBudget, Refusal
 from faunadb.node.workers.jobs import Workers
@@ -160,6 +160,9 @@ class Member:
 
     def submit(self, query: Query, reply: Reply) -> Cancel | None:
         """Accept a client's query if its tenant's limits allow it. `reply` is called once."""
+        if not self.core.storage.has_state:
+            reply(no_state_error())
+            return None
         query = self.callers.with_tenant(query)
         tenant, body_bytes = query.tenant, len(query.body)
         if error := self.tenant_admission.admit(tenant, body_bytes, self._clock.monotonic_s()):
@@ -193,7 +196,9 @@ class Member:
     @property
     def has_backlog(self) -> bool:
         """Whether work is waiting for the next `flush_batch`."""
-        return self.state.is_flushing or bool(self.state.run_queue) or self.router.has_backlog
+        return (
+            self.state.can_continue_flush or bool(self.state.run_queue) or self.router.has_backlog
+        )
 
     @property
     def ticks_until_due(self) -> int:
@@ -311,7 +316,16 @@ class Member:
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
         self.state.flush()
-        self._snapshots.install(meta, lambda: self._on_snapshot_installed(meta))
+        self._snapshots.install(
+            meta,
+            lambda: self._on_snapshot_installed(meta),
+            keeps_log=meta.id.index <= self.core.commit,
+        )
+
+    def discard_state(self) -> None:
+        self.state.flush()
+        self.reads.suspend()
+        self._snapshots.discard()
 
     def send_snapshot(self, request: SendSnapshot) -> None:
         self._snapshots.send(request, lambda ok: self._effects.step(SnapshotSent(request.to, ok)))
@@ -343,6 +357,7 @@ class Member:
             leader_unreached_s=core.leader_unreached_ticks * TICK_S,
             knows_leader=bool(self.leadership.leader_id),
             is_leading=self.leadership.leader is not None,
+            has_state=core.storage.has_state,
         )
         self.readiness.update(sample, self._clock.monotonic_s())
 
@@ -378,5 +393,6 @@ class Member:
         self._effects.step(read)
 
     def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:
+        self.reads.is_suspended = False
         self._effects.step(SnapshotPersisted(meta))
         self.reads.resume()

@@ -16,9 +16,9 @@ rule 26 in `docs/internals/safety.md`).
 """
 
 import time
+from functools import partial
 from pathlib import Path
 
-from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import (
     DataDirectory,
     ExpectedIdentity,
@@ -54,7 +54,6 @@ from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import Reader
 
 BOOTSTRAP_MARKER = "FOUNDING"
-SYNC_PAUSE_S = 0.01
 
 
 class DirectoryOpener:
@@ -79,7 +78,7 @@ class DirectoryOpener:
                 self.files,
                 expected,
                 settings.recovery.from_incarnation,
-                open_as=self._open,
+                open_as=partial(self._open, verify=True),
                 random_bytes=self._random.bytes,
                 created_us=time.time_ns() // 1000,
             )
@@ -95,18 +94,18 @@ class DirectoryOpener:
             recovered.entries,
             applied=recovered.state_applied.index,
             joined=recovered.joined,
+            has_state=recovered.has_state,
         )
 
-    def _open(self, expected: ExpectedIdentity) -> DataDirectory | None:
+    def _open(self, expected: ExpectedIdentity, *, verify: bool = False) -> DataDirectory | None:
         directory = open_data_directory(
             self.files,
             LmdbEngines(self._settings.data_dir),
             expected,
-            boot=current_boot(self._settings.pod_uid),
             describe=_describe_if_supported,
             random_bytes=self._random.bytes,
-            pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
+            verify=verify,
             limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),
         )
         logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)

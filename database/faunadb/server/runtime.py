@@ -18,9 +18,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from faunadb.cache import CACHES, MEMO
-from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.flusher import Flusher
 from faunadb.disk.lmdb_engine import is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
@@ -50,9 +48,11 @@ from faunadb.server.process.memory import (
 )
 from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
+from faunadb.server.storage.checkpoint_thread import CheckpointThread
+from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
 from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
-from faunadb.server.time_keeper import TimeKeeper
+from faunadb.server.time_keeper import TimeKeeper, current_boot_id
 from faunadb.store.keyspace.ports import KeyValue
 
 TRANSFER_TIMEOUT_S = 1.0
@@ -106,6 +106,7 @@ class RunningMember:
             random.bytes(16),
             change_cache_keys=settings.tuning.change_cache_keys,
             conflict_window_bytes=plan.conflict_window_bytes,
+            is_disk_behind=self.directory.checkpoints.is_behind,
         )
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -113,12 +114,9 @@ class RunningMember:
         self._stored_log = WalReaderThread(
             opener.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
-        self._flusher = Flusher(
-            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal
-        )
-        self.snapshots = self._create_snapshot_manager(settings, transfer)
-        boot_id = current_boot(settings.pod_uid).boot_id
-        self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)
+        self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
+        self.snapshots = self._create_snapshot_manager(transfer)
+        self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = Member(
             identity=identity,
             core=Core(_core_config(settings), identity.member_id, identity.nonce, restored),
@@ -135,27 +133,29 @@ class RunningMember:
             memory=memory,
         )
         member.leadership.is_background_paused = settings.tuning.pause_background_work
+        self.retention = self.snapshots.policy.retention = self._create_retention(member.core)
         self._audit_writer = AuditWriter(logger.audit)
         member.on_audited = self._audit_writer.committed
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
-    def _create_snapshot_manager(
-        self, settings: MemberSettings, transfer: Transfer | None
-    ) -> SnapshotManager:
+    def _create_snapshot_manager(self, transfer: Transfer | None) -> SnapshotManager:
         return SnapshotManager(
             self.directory,
             self.files,
             self.wal,
-            self._flusher,
             transfer=transfer,
             swapped=self._on_state_swapped,
             verify_hash=self.state.verify_hash,
             act=self._act,
             on_fatal=self.fatal,
-            log_mib_min=settings.tuning.snapshot_log_mib,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
         )
+
+    def _create_retention(self, core: Core) -> LogRetention:
+        mib = self.settings.tuning.log_retention_mib
+        bytes_max = default_bytes_max(self.files.total_bytes()) if mib is None else mib * MIB
+        return LogRetention(self.directory, core.storage, time.monotonic, bytes_max=bytes_max)
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
@@ -172,6 +172,7 @@ class RunningMember:
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
+            group.create_task(self._checkpoints.run())
             group.create_task(self._keep_time())
             try:
                 await asyncio.Event().wait()
@@ -229,13 +230,13 @@ class RunningMember:
         self._audit_writer.close()
         self._stored_log.close()
         self.wal.close()
-        self._flusher.stop()
+        self._checkpoints.close()
         self.directory.close_cleanly()
 
     def fatal(self, error: BaseException) -> None:
         """Report `error` and exit immediately, because the process can no longer be trusted.
 
-        If the state is corrupt or cannot be written, it is marked to be rebuilt at the next start.
+        If the state is corrupt or cannot be written, it is marked to be verified at the next start.
         """
         if not isinstance(error, Corrupt):
             sys.stderr.write("".join(traceback.format_exception(error)))
@@ -244,7 +245,7 @@ class RunningMember:
             code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
             if error.reason == "state":
                 self.directory.invalidate_state()
-                detail += ". The next start rebuilds the state from the snapshot and the log"
+                detail += ". The next start verifies the state, and repairs it if necessary"
         elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
             detail += f". {VOLUME_FULL_HINT}"
         elif is_failed_state_write(error):
@@ -267,12 +268,9 @@ class RunningMember:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
-                self._on_restart_recorded(token)
+                self._act(self.snapshots.end_install)
         if written:
             self.node.persisted(written)
-
-    def _on_restart_recorded(self, token: Token) -> None:
-        self.node.act(lambda: self.snapshots.restart_recorded(token))
 
     def _on_state_swapped(self, kv: KeyValue) -> None:
         self.state.reopen(kv)

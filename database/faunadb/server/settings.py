@@ -54,7 +54,7 @@ class Tuning:
     shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
     query_cache_entries: int = 1_000_000
     change_cache_keys: int = 100_000
-    snapshot_log_mib: int | None = None  # None derives it from the size of the volume
+    log_retention_mib: int | None = None  # None derives it from the size of the volume
     jwks_allowed: tuple[str, ...] = ()
     pause_background_work: bool = False
 
@@ -74,7 +74,6 @@ class MemberSettings:
     peer_listen: Address | None = None
     tls_dir: Path | None = None
     client_tls_dir: Path | None = None  # None: the client port is plain HTTP
-    pod_uid: str | None = None
     log_format: str = "text"
     log_level: Level = "info"
     tuning: Tuning = Tuning()

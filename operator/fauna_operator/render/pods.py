@@ -177,7 +177,6 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(() if desired.spec.server.http2 else ("--no-http2",)),
             *(("--pause-background-work",) if desired.spec.server.pause_background_work else ()),
         ],
-        "env": [{"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}],
         "ports": [
             {"name": "client", "containerPort": names.CLIENT_PORT},
             {"name": "admin", "containerPort": names.ADMIN_PORT},
@@ -209,7 +208,7 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--shutdown-delay": server.shutdown_delay,
         "--shutdown-timeout": server.shutdown_timeout,
     }
-    log_size = server.snapshot_log_size
+    retention = server.log_retention_size
     values = {
         "--log-level": server.log_level,
         "--log-format": server.log_format,
@@ -218,8 +217,8 @@ def _server_arguments(server: Server) -> dict[str, str]:
         "--election-timeout-ms": server.election_timeout_milliseconds,
         "--query-cache-entries": server.query_cache_entries,
         "--change-cache-keys": server.change_cache_keys,
+        "--log-retention-mib": quantity(retention) // 2**20 if retention else None,
         "--jwks-allow": ",".join(server.jwks_allow) or None,
-        "--snapshot-log-mib": max(1, quantity(log_size) // 2**20) if log_size else None,
     }
     return {flag: str(value) for flag, value in values.items() if value is not None}
 

@@ -21,7 +21,6 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import SHARED_MEMORY, Boot, current_boot
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
@@ -34,10 +33,10 @@ FAILURES = int(os.environ.get("MATRIX_FAILURES", "1"))  # rounds
 SEED = int(os.environ.get("MATRIX_SEED", "1"))
 NTH_MAX = 60
 WRITES = 60
-DOCUMENTS = 25  # between snapshots
-NEXT_BOOT = Boot("the machine was started again", "pod")
+DOCUMENTS = 25
 MAY_REFUSE = {
     "identity",
+    "checkpoint",
     "newest segment",
     "older segment",
     "state",
@@ -102,9 +101,9 @@ class SavedDirectories:
 
 @pytest.fixture(scope="module")
 def saved() -> Iterator[SavedDirectories]:
-    """Directories with a WAL, two snapshots and a state. The leader keeps running."""
+    """Directories with a WAL, a checkpoint and a state. The leader keeps running."""
     with (
-        tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="damage-") as folder,
+        tempfile.TemporaryDirectory(dir="/dev/shm", prefix="damage-") as folder,
         cluster(4, formed=False) as members,
     ):
         members[4].kill()
@@ -114,8 +113,6 @@ def saved() -> Iterator[SavedDirectories]:
         directories = SavedDirectories(Path(folder), voters)
         for number in range(3):
             directories.write(DOCUMENTS)
-            for member in (directories.clean, directories.killed):
-                assert number == 2 or member.admin("/snapshot?fresh=true").status == 200
             if number == 0:  # so that there is a sealed segment
                 directories.killed.kill()
                 directories.killed.start()
@@ -135,11 +132,11 @@ def test_corruption_is_repaired_or_reported(saved: SavedDirectories, name: str) 
 
     A corrupt state may crash the probe. `test_torn_state_is_rebuilt` covers the next start.
     """
-    rng, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else current_boot(None)
+    rng = Random(f"{SEED}-{name}")
     all_markers = frozenset(range(1, saved.written + 1))
     counts: dict[str, int] = {}
     with probe() as prober:
-        assert all_markers == prober.open(saved.copy(name), boot).markers
+        assert all_markers == prober.open(saved.copy(name)).markers
         for number in range(DAMAGES):
             kind = list(FILE_KINDS)[number % len(FILE_KINDS)]
             folder = saved.copy(name)
@@ -147,7 +144,7 @@ def test_corruption_is_repaired_or_reported(saved: SavedDirectories, name: str) 
             if path is None:
                 continue
             how = damage(path, rng)
-            result = prober.open(folder, boot)
+            result = prober.open(folder)
             verdict = classify(result, kind, all_markers, may_lose_tail=name == "killed")
             assert verdict, f"{how}: {result}"
             counts[f"{kind}: {verdict}"] = counts.get(f"{kind}: {verdict}", 0) + 1
@@ -170,7 +167,7 @@ def classify(
     return "the last frame is gone" if may_lose_tail and is_tail and "segment" in kind else ""
 
 
-@pytest.mark.parametrize("how", ["torn", "no head"])
+@pytest.mark.parametrize("how", ["torn", "no tree"])
 def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
     """A member that crashes on its state rebuilds it at the next start and loses nothing."""
     member = saved.clean
@@ -179,7 +176,7 @@ def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
         if how == "torn":
             os.truncate(data, 3 * 4096)
         else:
-            data.write_bytes(bytes(2 * 4096) + data.read_bytes()[2 * 4096 :])
+            data.write_bytes(bytes(data.stat().st_size))
         starts = restart_until_serving(member, saved)
 
     assert starts <= 2

@@ -4,12 +4,11 @@ from support.disk.member import StoredMember
 
 
 def prepare_leader(storage: StoredMember) -> StoredMember:
-    """Give `storage` a snapshot that is ahead of the log of `run_workload`, and return it."""
+    """Give `storage` a state that is ahead of the log of `run_workload`, and return it."""
     storage.open()
     for _ in range(30):
         storage.append(3)
     storage.commit_and_apply()
-    storage.snapshot()
     return storage
 
 
@@ -26,13 +25,13 @@ def run_workload(storage: StoredMember, leader: StoredMember) -> None:
         storage.replace_tail()
         storage.opened.wal.preallocate_segment()
         storage.commit_and_apply()
-        storage.snapshot()
+        storage.compact_log()
         storage.vote()
         storage.append(1, large=9000)
         storage.append(4)
         storage.commit_and_apply()
-        storage.opened.engine.force_sync()
-        storage.snapshot()
+        storage.checkpoint()
+        storage.compact_log()
         storage.append(3)
         if round_ == 0:
             storage.stop()
@@ -40,7 +39,7 @@ def run_workload(storage: StoredMember, leader: StoredMember) -> None:
     storage.install_from(leader)
     storage.append(2)
     storage.commit_and_apply()
-    storage.snapshot()
+    storage.compact_log()
     storage.stop()
     storage.open()
     storage.append(1)

@@ -1,24 +1,22 @@
 """A test driver that uses a data directory as a member would, without running Raft.
 
-`StoredMember` writes, applies and takes snapshots through the real storage code, and keeps a model
-of the log alongside. After a crash, `check` compares the recovered log with the model: it must
+`StoredMember` writes, applies and takes checkpoints through the real storage code, and keeps a
+model of the log. After a crash, `check` compares the recovered log with the model: it must
 contain everything that was reported as durable, and nothing that was never written. `Storage` is a
 `StoredMember` on a simulated disk.
 """
 
-from collections.abc import Callable
 from random import Random
 
 import msgspec
 
-from faunadb.disk.boot_id import Boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import Description, Engines
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -33,6 +31,7 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Token, Write
 from faunadb.store.keyspace.ports import Reader
 from faunadb_sim.disk import SimDisk, SimEngines
+from support.disk.streams import snapshot_blocks, write_metadata
 
 LIMITS = WalLimits(segment_bytes=8192, start_bytes=4096)
 CLUSTER, SALT = b"c" * 16, b"s" * 16
@@ -84,19 +83,18 @@ class LogModel(msgspec.Struct, frozen=True):
 
 
 class StoredMember:
-    """A data directory together with a model of its log. `boot` returns the current boot ID."""
+    """A data directory together with a model of its log."""
 
     def __init__(
         self,
         files: Files,
         engines: Engines,
-        boot: Callable[[], Boot],
         rng: Random,
         *,
         member_id: int = 1,
         limits: WalLimits = LIMITS,
     ) -> None:
-        self.files, self.engines, self._boot, self._limits = files, engines, boot, limits
+        self.files, self.engines, self._limits = files, engines, limits
         self.rng, self.member_id = rng, member_id
         self.reported = LogModel()  # The log as last reported durable.
         # Other logs that recovery may find, because a write was in progress.
@@ -132,10 +130,8 @@ class StoredMember:
             self.files,
             self.engines,
             None,
-            boot=self._boot(),
             describe=describe,
             random_bytes=self.random_bytes,
-            pause=lambda: None,
             limits=self._limits,
         )
         assert directory is not None
@@ -217,6 +213,7 @@ class StoredMember:
                 [(b"k%06d" % i, b"%d" % i) for i in range(self.applied + 1, through + 1)]
             )
             writer.put_many(describe_pairs(at))
+            write_metadata(writer, (at.term, at.index))
         self.applied = through
 
     def commit_and_apply(self) -> None:
@@ -225,45 +222,34 @@ class StoredMember:
             self.append(1, commit=last)
         self.apply(last)
 
-    def snapshot(self) -> None:
-        self.opened.snapshots.take(self.opened.engine)
-        self.compact_log()
+    def checkpoint(self) -> None:
+        self.opened.checkpoints.request()
 
     def compact_log(self) -> None:
-        self.opened.wal.compact(self.opened.snapshots.compaction_index())
+        self.checkpoint()
+        self.opened.wal.compact(Index(self.applied))
 
     def install_from(self, leader: "StoredMember") -> None:
-        """Receive the leader's newest snapshot and replace the state with it."""
-        received = self.receive_from(leader)
-        if received is not None:
-            directory = self.opened
-            directory.swap_state(directory.build_state(received))
-            directory.remove_old()
-
-    def receive_from(self, leader: "StoredMember") -> EntryId | None:
-        """Receive the leader's newest snapshot and restart the log at it.
-
-        Returns the snapshot's entry ID, or None if the snapshot is not ahead of the log.
-        """
-        snapshot = leader.opened.snapshots.newest()
-        assert snapshot is not None
-        if snapshot.id.index <= self.reported.last_index:
-            return None
-        source = ChunkReader(leader.files, snapshot)
-        directory = self.opened
-        receiver = Receiver(
-            self.files, self.engines, directory.identity, directory.snapshots, describe
-        )
-        at = receiver.begin(source.manifest_block, source.digest)
-        while at < source.data_bytes:
-            at = receiver.add(at, source.chunk(at))
-        installed = LogModel(snapshot.id, (), self.reported.hard_state)
-        self.pending = (installed,)
+        """Replace the state with a snapshot of the leader's, if that is ahead of the log."""
+        if leader.applied <= self.reported.last_index:
+            return
+        directory, received = self.opened, self.receive_from(leader).id
+        built = directory.adopt_incoming()
+        self.pending = (LogModel(received, (), self.reported.hard_state),)
         self.on_model_changed()
-        received = receiver.finish()
-        self.write(LogRestart(self.token(), received.id))
-        self.applied = received.id.index
-        return received.id
+        directory.begin_install(built, lambda: None, keeps_log=False)
+        self.write(LogRestart(self.token(), received))
+        self.applied = received.index
+        directory.end_install(built)
+        directory.remove_old()
+
+    def receive_from(self, leader: "StoredMember") -> SnapshotMeta:
+        """Receive and verify a snapshot of the leader's state, without installing it."""
+        incoming = self.opened.incoming
+        session, _ = incoming.begin(leader.opened.offer(0), 0)
+        for block in snapshot_blocks(leader.opened.state):
+            incoming.add(session, block)
+        return incoming.finish(session)
 
     # ------------------------------------------------------------ verification
 
@@ -286,7 +272,7 @@ class StoredMember:
         if self.reported.ids or self.reported.start.index:
             assert recovered.joined
         with self.opened.engine.read() as reader:
-            self._check_state(reader, recovered.state_applied)
+            self._check_state(reader, recovered.state_applied if recovered.has_state else NO_ENTRY)
         first = recovered.entries[0].index if recovered.entries else last + 1
         assert recovered.state_applied.index >= max(first - 1, _snapshot_index(recovered.snapshot))
         self.reported = LogModel(model.start, model.ids, recovered.hard_state)
@@ -309,9 +295,7 @@ class Storage(StoredMember):
     def __init__(
         self, disk: SimDisk, rng: Random, *, member_id: int = 1, limits: WalLimits = LIMITS
     ) -> None:
-        super().__init__(
-            disk, SimEngines(disk), lambda: disk.boot, rng, member_id=member_id, limits=limits
-        )
+        super().__init__(disk, SimEngines(disk), rng, member_id=member_id, limits=limits)
         self.disk = disk
 
 

@@ -185,7 +185,9 @@ class FakeSnapshots:
     def __init__(self) -> None:
         self.accepts_writes = self.accepts_deletes = True
         self.is_reclaiming, self.room_bytes = False, 1 << 60
-        self.ticks = 0
+        self.ticks = self.discards = 0
+        self.wants_discard = False
+        self.sending_to: list[MemberId] = []  # These transfers never end.
         self.stage = SnapshotStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -202,10 +204,13 @@ class FakeSnapshots:
         return SpaceVerdict.FITS if cost.stored <= self.room_bytes else SpaceVerdict.TOO_LARGE
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        self.sending_to.append(request.to)
+
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         raise AssertionError("unexpected call: the log is never compacted")
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        raise AssertionError("unexpected call: the log is never compacted")
+    def discard(self) -> None:
+        self.discards, self.wants_discard = self.discards + 1, False
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         if may_start:
@@ -235,10 +240,18 @@ class Host:
         self.engine = QueryEngine(b"k" * 32, b"i" * 24, rng.bytes, cluster.on_internal_error)
         self.workers = ManualWorkers(kv, self.engine, self.clock)
         self.snapshots = FakeSnapshots()
-        self.state = AppliedState(kv, self.clock, process)
+        self.is_disk_behind = False
+        self.state = AppliedState(
+            kv, self.clock, process, is_disk_behind=lambda: self.is_disk_behind
+        )
         nonce = peer.nonce
         restored = restore(
-            HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True
+            HardState(Term(1), MemberId(0), Index(1)),
+            None,
+            (first,),
+            applied=Index(0),
+            joined=True,
+            has_state=peer.id not in cluster.without_state,
         )
         self.member = Member(
             identity=Identity(b"c" * 16, peer.id, nonce, 1, b"s" * 16, b"k" * 32),
@@ -354,6 +367,7 @@ class Cluster:
     size: int = 1
     delay_ticks: int = 0
     now_s: float = 0.0
+    without_state: tuple[int, ...] = ()
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
     make_memory: Callable[[], MemoryBudget] = MemoryBudget

@@ -150,12 +150,14 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     leader_commit: int = 0  # the highest commit index that a leader has reported
     lag_ms: int = 0  # age of the oldest entry up to `leader_commit` that is not applied
     serving: ServingState | None = None  # None in state "waiting"
+    # True if this member has no state and no leader, and its log is newer than a candidate's.
+    blocks_election: bool = False
     last: int
     last_term: int  # term of the entry at `last`; logs are compared by (last_term, last)
     open: bool
     txn_ts: int
     ts_ceiling: int
-    snapshot: PositionReport | None
+    checkpoint: PositionReport | None
     disk: DiskReport
     writes: Writes | None = None  # the writes that the cluster accepts; None except on the leader
     configuration: ConfigurationReport | None
@@ -328,7 +330,6 @@ AdminErrorCode = Literal[
     "change_refused",
     "already_initialized",
     "voters_missing",
-    "snapshot_gone",
     "log_gone",
     "waiting",
     "unavailable",

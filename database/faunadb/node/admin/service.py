@@ -42,7 +42,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Outcome, Query
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.ports import Identity
-from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
+from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 
 CONFIRM_TIMEOUT_S = 1.0  # without a quorum by then, the report omits the configuration
@@ -83,7 +83,7 @@ class ServerContext(Protocol):
 
     def disk(self) -> DiskReport: ...
 
-    def newest_snapshot(self) -> SnapshotMeta | None: ...
+    def checkpoint(self) -> EntryId | None: ...
 
     async def bootstrap(self, request: InitRequest) -> Identity:
         """Create a cluster in the empty directory and start the member. Raises `AdminError`."""
@@ -122,7 +122,7 @@ class MemberAdmin:
         if member.leadership.leader is not None and await self._confirm_leadership():
             committed = self._configuration(member)
         core, state, identity = member.core, member.state, member.identity
-        snapshot = self._server.newest_snapshot()
+        checkpoint = self._server.checkpoint()
         return ClusterReport(
             version=self._startup.version,
             feature_level=FEATURE_LEVEL,
@@ -142,13 +142,14 @@ class MemberAdmin:
             commit=core.commit,
             leader_commit=core.leader_commit,
             lag_ms=round(member.readiness.lag_s * 1000),
-            serving=member.readiness.state,
+            serving=member.readiness.state if core.storage.has_state else "no_state",
+            blocks_election=core.storage.blocks_election,
             last=core.last.index,
             last_term=core.last.term,
             open=state.is_open,
             txn_ts=state.last_ts,
             ts_ceiling=state.ceiling_us,
-            snapshot=PositionReport(snapshot.id.term, snapshot.id.index) if snapshot else None,
+            checkpoint=PositionReport(checkpoint.term, checkpoint.index) if checkpoint else None,
             disk=self._server.disk(),
             writes=None
             if member.leadership.leader is None
@@ -341,7 +342,7 @@ class MemberAdmin:
         """Reject requests during recovery, so that a member with data never appears to be empty."""
         if self.recovering:
             raise AdminError(
-                "unavailable", "the state is being rebuilt from snapshot and log; retry later"
+                "unavailable", "the member is recovering its data directory; retry later"
             )
 
     def _waiting_report(self) -> ClusterReport:
@@ -367,7 +368,7 @@ class MemberAdmin:
             open=False,
             txn_ts=0,
             ts_ceiling=0,
-            snapshot=None,
+            checkpoint=None,
             disk=self._server.disk(),
             configuration=None,
             members=None,
@@ -471,7 +472,7 @@ class MemberAdmin:
                     if info
                     else None,
                     receiving_snapshot=self._server.receiving_snapshot(peer.id),
-                    caught_up=is_self or bool(view and view.caught_up),
+                    caught_up=is_self or bool(view and view.caught_up and view.has_state),
                 )
             )
         return tuple(reports)

@@ -1,42 +1,45 @@
-"""Background tasks that take, send and install snapshots, and compact and scrub the state.
+"""Background tasks that send and install snapshots, and compact and scrub the state.
 
 `SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
-steps (copying, hashing, verifying) on one dedicated thread, so they never overlap and never block
+steps (copying, receiving, verifying) on one dedicated thread, so they never overlap and never block
 the event loop. Snapshots are sent to one member at a time.
 
 Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
-The member has already closed its read views, and every other reader runs on the snapshot thread.
+The member has already closed its read views, and every other reader runs on the snapshot thread
+or in the `BlockReader`.
 """
 
 import asyncio
+import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.flusher import Flusher
-from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
-from faunadb.raft.events import SendSnapshot, Token
+from faunadb.raft.events import SendSnapshot
+from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
 from faunadb.server.storage.scrubber import Scrubber, VerifyHash
 from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
-COMPACTION_STEP_S = 0.002  # the time that one step may read, and the pause after it
+COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
+ABANDONED_S = 120.0  # a partly received state is deleted after one to two of these without a block
 OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
+_Result = TypeVar("_Result")
 
 
 class Transfer(Protocol):
     """Sends a snapshot over a dedicated connection and returns whether the peer stored it."""
 
-    def __call__(self, to: MemberId, snapshot: Snapshot) -> Awaitable[bool]: ...
+    def __call__(self, request: SendSnapshot) -> Awaitable[bool]: ...
 
 
 class SnapshotManager:
@@ -51,30 +54,37 @@ class SnapshotManager:
         directory: DataDirectory,
         files: Files,
         log: Log,
-        flusher: Flusher,
         *,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
         verify_hash: VerifyHash,
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
-        log_mib_min: int | None = None,
         log_memory_bytes: int = LOG_MEMORY_BYTES,
     ) -> None:
-        log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
         self.policy = SnapshotPolicy(
-            directory, files, log, memory_bytes=log_memory_bytes, log_bytes_min=log_bytes_min
+            directory,
+            files,
+            log,
+            now_s=time.monotonic,
+            random_bytes=os.urandom,
+            memory_bytes=log_memory_bytes,
         )
-        self.on_installed: Callable[[], None] = lambda: None  # called after each swap
-        self._directory, self._flusher = directory, flusher
+        self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
+        self._directory = directory
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
+        self.block_reader = BlockReader(on_fatal)
         self.scrubber = Scrubber(lambda: directory.engine, verify_hash)
-        self._has_work = asyncio.Event()
-        self._take_requests: list[asyncio.Future[bool]] = []
+        self.scrubber.on_completed = partial(act, directory.checkpoints.clear_suspicion)
+        if directory.checkpoints.is_suspect:
+            self.scrubber.hurry()
+        self._may_compact = asyncio.Event()
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
-        self._restarts = asyncio.Queue[Token]()  # bounded by Raft: one install at a time
+        # Installs and discards, in order. Raft limits their number.
+        self._replacements = asyncio.Queue[Callable[[], Awaitable[None]]]()
+        self._install_ended = asyncio.Event()
 
     # ------------------------------------------------------------ SnapshotService
 
@@ -85,19 +95,28 @@ class SnapshotManager:
         except asyncio.QueueFull:
             done(False)  # noqa: FBT003 - the callback takes a positional flag
 
-    def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
+    def install(self, meta: SnapshotMeta, done: Callable[[], None], *, keeps_log: bool) -> None:
         """Start replacing the state with a received snapshot. `done` is called after the swap."""
-        self.policy.begin_install(meta, done)
+        self.policy.begin_install(meta, done, keeps_log=keeps_log)
+        self._replacements.put_nowait(self._install)
+
+    @property
+    def wants_discard(self) -> bool:
+        return self.policy.replacement.wants_discard
+
+    def discard(self) -> None:
+        """Start deleting the state, which the leader has allowed."""
+        self._replacements.put_nowait(self._discard)
 
     @property
     def stage(self) -> SnapshotStage:
         return self.policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        """Start pending snapshot work. Return the last index that may leave the in-memory log."""
+        """Start a due compaction. Return the last index that may leave the in-memory log."""
         result = self.policy.tick(applied, may_start=may_start)
-        if result.has_work:
-            self._has_work.set()
+        if result.may_compact:
+            self._may_compact.set()
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -111,19 +130,19 @@ class SnapshotManager:
 
     # ------------------------------------------------------------ for the server
 
-    def restart_recorded(self, token: Token) -> None:
-        """Continue an install after the WAL has persisted its restart record."""
-        self._restarts.put_nowait(token)
+    def end_install(self) -> None:
+        """End an install once the log continues the new state, as after a restart record."""
+        self.policy.end_install(self._swapped)
+        self._install_ended.set()
+        self._install_ended.clear()
 
-    @property
-    def sending(self) -> MemberId:
-        """The member that is receiving a snapshot, or 0."""
-        return self.policy.sending_to
+    async def wait_for_install(self) -> None:
+        """Wait for the next end of an install."""
+        await self._install_ended.wait()
 
-    def newest(self) -> SnapshotMeta | None:
-        """Return the metadata of the newest retained snapshot, if there is one."""
-        snapshot = self._directory.snapshots.newest()
-        return snapshot.meta if snapshot is not None else None
+    async def run_blocking(self, work: Callable[[], _Result]) -> _Result:
+        """Run `work` on the snapshot thread."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def read_state(self, work: Callable[[Reader], None]) -> None:
         """Run `work` on the snapshot thread, where the state cannot be closed under it."""
@@ -132,18 +151,7 @@ class SnapshotManager:
             with self._directory.engine.read() as reader:
                 work(reader)
 
-        await asyncio.get_running_loop().run_in_executor(self._executor, read)
-
-    async def take_now(self) -> bool:
-        """Take a snapshot of the applied state, unless the newest one is already up to date.
-
-        Return False if disk space is too low, the state grew too fast to be copied, or a received
-        snapshot is being installed.
-        """
-        request: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        self._take_requests.append(request)
-        self._has_work.set()
-        return await request
+        await self.run_blocking(read)
 
     # ------------------------------------------------------------ background tasks
 
@@ -153,79 +161,69 @@ class SnapshotManager:
         try:
             async with asyncio.TaskGroup() as group:
                 for work in (
-                    self._take_loop(loop),
+                    self._compact_loop(loop),
                     self._send_loop(),
-                    self._install_loop(loop),
+                    self._replace_loop(loop),
+                    self._expire_loop(),
                     self.scrubber.run(self._executor),
                 ):
                     group.create_task(self._report_fatal_errors(work))
         finally:
-            self._directory.snapshots.stop()
+            self._directory.state.abort_senders("the sender is shutting down")
+            self.block_reader.close()
             self._executor.shutdown(wait=True)
 
-    async def _take_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _compact_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            await self._has_work.wait()
-            self._has_work.clear()
-            requests, self._take_requests = self._take_requests, []
-            plan, result = self.policy.plan_work(requested=bool(requests)), None
-            if plan.drop_older:
-                await loop.run_in_executor(self._executor, self.policy.drop_older)
-            if plan.take:
-                result = await loop.run_in_executor(self._executor, self.policy.take)
-            if plan.compact:
-                await self._compact(loop)
-            for request in requests:
-                if not request.done():
-                    request.set_result(result is not None)
-            if not self._take_requests:
-                # Ticks during the work saw stale sizes. Let the next tick decide again.
-                self._has_work.clear()
+            await self._may_compact.wait()
+            await self._compact(loop)
+            self._may_compact.clear()
 
     async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
-        until_s = 0.0
-
-        def is_late() -> bool:
-            return time.monotonic() >= until_s
-
-        for step in self.policy.compact(lambda: bool(self._take_requests), is_late):
+        for step in self.policy.compact():
             if step is Pause.YIELD:
-                await asyncio.sleep(COMPACTION_STEP_S)
+                await asyncio.sleep(COMPACTION_PAUSE_S)
             elif step is Pause.SWITCHED:
                 await asyncio.sleep(OLD_STATE_GRACE_S)
-                await loop.run_in_executor(self._executor, self._remove_old_state)
+                await self._remove_old_state(loop)
             else:
                 await loop.run_in_executor(self._executor, step)
-            until_s = time.monotonic() + COMPACTION_STEP_S
 
     async def _send_loop(self) -> None:
         while True:
             request, done = await self._sends.get()
-            snapshot = self.policy.find(request)
-            if snapshot is None:
-                await self.take_now()
-                snapshot = self.policy.find(request)
-            ok = False
-            if snapshot is not None and self._transfer is not None:
-                self.policy.begin_send(request.to, snapshot)
-                try:
-                    ok = await self._transfer(request.to, snapshot)
-                finally:
-                    self.policy.end_send()
+            self.sending = request.to
+            ok = self._transfer is not None and await self._transfer(request)
+            self.sending = MemberId(0)
             self._act(partial(done, ok))
 
-    async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _replace_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            token = await self._restarts.get()
-            built = await loop.run_in_executor(self._executor, self.policy.build_state, token)
-            self._act(partial(self.policy.swap_state, token, built, self._swapped))
-            self.policy.end_install(token)
-            self.on_installed()
-            await loop.run_in_executor(self._executor, self._remove_old_state)
+            replace = await self._replacements.get()
+            await replace()
+            await self._remove_old_state(loop)
 
-    def _remove_old_state(self) -> None:
-        with self._flusher.paused():  # the flusher may be syncing the engine that is closed here
-            self.policy.remove_old()
+    async def _install(self) -> None:
+        built = await self.run_blocking(self._directory.adopt_incoming)
+        self._act(partial(self.policy.commit_install, built, self.end_install))
+        if self.policy.installing is not None:
+            await self.wait_for_install()
+
+    async def _discard(self) -> None:
+        empty = await self.run_blocking(self._directory.create_state)
+        self._act(partial(self.policy.discard, empty, self._swapped))
+
+    async def _expire_loop(self) -> None:
+        while True:
+            await asyncio.sleep(ABANDONED_S)
+            await self.run_blocking(self._directory.incoming.discard_if_unused)
+
+    async def _remove_old_state(self, loop: asyncio.AbstractEventLoop) -> None:
+        is_durable = asyncio.Event()
+        self._act(partial(self._directory.checkpoints.request, is_durable.set))
+        await is_durable.wait()
+        await self.block_reader.finish_reads()
+        await loop.run_in_executor(self._executor, self.policy.remove_old)
 
     async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:
         try:

@@ -10,7 +10,7 @@ from fauna_operator.render.network import disruption_budget
 from support.k8s.rendered_pods import pods
 
 IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "dee786e06b5b"
+GOLDEN = "b5c573df1236"
 
 
 def desired(**spec: Any) -> Desired:
@@ -78,7 +78,7 @@ def test_plain_drain_and_autoscaler_can_evict_the_permanent_pods() -> None:
 
 def test_secrets_are_not_passed_in_environment_variables() -> None:
     (container,) = member_pod(desired(), IDENTITY, 1)["spec"]["containers"]
-    assert [] == [e for e in container["env"] if "secretKeyRef" in e.get("valueFrom", {})]
+    assert [] == [e for e in container.get("env", ()) if "secretKeyRef" in e.get("valueFrom", {})]
 
 
 def test_member_pods_differ_only_in_id_and_derived_names() -> None:

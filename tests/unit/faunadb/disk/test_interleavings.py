@@ -11,9 +11,8 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
-from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.member import Storage, describe
+from faunadb_sim.disk import SimDisk
+from support.disk.member import Storage
 
 HANG_S = 60.0
 # A thread that is still running after this time is assumed to be blocked on a lock. If it is only
@@ -35,22 +34,13 @@ def preallocate(storage: Storage) -> None:
 
 
 def compact(storage: Storage) -> None:
-    """Act as the WAL maintenance thread after a snapshot. It recycles one of the old segments."""
-    storage.opened.wal.compact(storage.opened.snapshots.compaction_index())
+    """Act as the WAL maintenance thread after a checkpoint. It recycles one of the old segments."""
+    storage.opened.wal.compact(storage.opened.snapshot_index_min)
 
 
-def take_snapshot(storage: Storage) -> None:
-    """Act as the snapshot thread."""
-    snapshots = storage.opened.snapshots
-    snapshots.take(storage.opened.engine)
-    snapshots.verify_all()
-    snapshots.prune()
-
-
-def discard_snapshot(storage: Storage) -> None:
-    """Act as the transfer thread when the snapshot that it is sending is corrupt."""
-    for snapshot in storage.opened.snapshots.all()[:1]:
-        storage.opened.snapshots.discard(snapshot)
+def take_checkpoint(storage: Storage) -> None:
+    """Act as the checkpoint thread."""
+    storage.checkpoint()
 
 
 def receive_snapshot(storage: Storage) -> None:
@@ -59,20 +49,11 @@ def receive_snapshot(storage: Storage) -> None:
     leader.open()
     leader.append(storage.reported.last_index)
     leader.commit_and_apply()
-    leader.snapshot()
-    newest = leader.opened.snapshots.newest()
-    assert newest is not None
-    source, directory = ChunkReader(leader.disk, newest), storage.opened
-    engines = SimEngines(storage.disk)
-    receiver = Receiver(storage.disk, engines, directory.identity, directory.snapshots, describe)
-    at = receiver.begin(source.manifest_block, source.digest)
-    while at < source.data_bytes:
-        at = receiver.add(at, source.chunk(at))
-    receiver.finish()
+    storage.receive_from(leader)
 
 
-def storage_with_snapshots() -> Storage:
-    """Return a member with two snapshots and full segments that can be recycled."""
+def storage_with_log() -> Storage:
+    """Return a member with a checkpoint and full segments that can be recycled."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     storage.open()
     for _ in range(2):
@@ -80,7 +61,7 @@ def storage_with_snapshots() -> Storage:
             storage.opened.wal.preallocate_segment()
             storage.append(10)
         storage.commit_and_apply()
-        storage.opened.snapshots.take(storage.opened.engine)
+        storage.checkpoint()
     while not storage.opened.wal.needs_preallocation():
         storage.append(3)
     storage.commit_and_apply()
@@ -122,11 +103,10 @@ class Interleaver:
         (write, compact),
         (preallocate, write),
         (compact, write),
-        (write, take_snapshot),
-        (take_snapshot, write),
-        (take_snapshot, compact),
-        (take_snapshot, discard_snapshot),
-        (take_snapshot, receive_snapshot),
+        (write, take_checkpoint),
+        (take_checkpoint, write),
+        (take_checkpoint, compact),
+        (take_checkpoint, receive_snapshot),
     ],
     ids=lambda work: work.__name__,
 )
@@ -134,7 +114,7 @@ def test_interleaved_threads_keep_the_directory_recoverable(first: Work, second:
     at = 0
     while True:
         at += 1
-        storage = storage_with_snapshots()
+        storage = storage_with_log()
         if first is write:
             preallocate(storage)  # so that the writer rolls to a preallocated segment
         interleaver = Interleaver(storage, second, at)

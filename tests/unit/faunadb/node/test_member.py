@@ -17,6 +17,7 @@ from faunadb.store.replicated.metadata import read_metadata
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, US_PER_HOUR, request, stall_log, statuses, value
+from support.texts import incompressible_text
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
@@ -188,7 +189,7 @@ def test_retry_returns_original_response(one: Host) -> None:
 
 def test_retry_of_write_with_large_response_has_unknown_outcome(one: Host) -> None:
     """The write was applied, but only a digest of its response was stored."""
-    text = f'A.create({{name: "x", big: "{"y" * 5000}"}})'
+    text = f'A.create({{name: "x", big: "{incompressible_text(5000)}"}})'
     request_id = request(one)
     assert 200 == statuses([one.execute(text, request=request_id)])[0]
 
@@ -489,6 +490,21 @@ def test_applied_writes_are_flushed_to_store_in_one_transaction(one: Host) -> No
     assert before == stored_applied_index(one)
     one.member.tick()
     assert one.state.applied == stored_applied_index(one) >= before + 3
+
+
+def test_store_waits_for_a_slow_checkpoint_without_spinning(one: Host) -> None:
+    """Writes are still acknowledged, and a read waits for them (safety rule 16)."""
+    one.data("A.create({n: 0}).n")
+    one.cluster.tick(FLUSH_EVERY_TICKS + 1)
+    before, one.is_disk_behind = stored_applied_index(one), True
+    one.data("A.create({n: 7}).n")
+    outcomes = one.submit(query("A.all().where(.n == 7).count()"))
+    one.cluster.tick(3 * FLUSH_EVERY_TICKS)
+
+    assert (before, [], False) == (stored_applied_index(one), outcomes, one.member.has_backlog)
+    one.is_disk_behind = False
+    one.cluster.tick()
+    assert [1] == [value(outcome) for outcome in outcomes]
 
 
 def test_steady_writes_of_several_ticks_share_a_store_transaction(three: Cluster) -> None:

@@ -40,17 +40,17 @@ EMPTY_VOLUME = "its volume is empty"
 # The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
 # it is damaged or because the peers know a different or newer directory under this member ID. Two
 # reasons are left to an administrator: "identity" indicates a misconfiguration, and after
-# "conflicting-log" this volume may be the intact one.
+# "conflicting-log" this volume may be the intact one. After "state", the member repairs itself.
 CORRUPTION_REASONS = frozenset(
     {
         "chain",
+        "checkpoint",
         "frame",
         "gap",
         "header",
         "log",
         "rolled-back",
         "snapshot",
-        "state",
         "tail",
         "wrong-nonce",
     }
@@ -275,7 +275,7 @@ class View:
         return None if newest.id in self.replacements else newest
 
     def healthy(self, member_id: int) -> bool:
-        """Return whether a member is the leader, or is in contact with it and not far behind."""
+        """Return whether a member is the leader, or has a state and keeps up with the leader."""
         leader, progress = self.observed.leader, self.observed.progress(member_id)
         if leader is not None and leader.member_id == member_id:
             return True
@@ -284,6 +284,7 @@ class View:
             and progress.last_contact_ms is not None
             and progress.last_contact_ms <= CONTACT_MS_MAX
             and progress.lag <= LAG_ENTRIES_MAX
+            and member_id not in self.observed.members_without_state
         )
 
     def in_contact(self, member_id: int) -> bool:

@@ -58,7 +58,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("server", "maxConnectionAge"): "5m",
     ("server", "shutdownDelay"): "30s",
     ("server", "shutdownTimeout"): "1m",
-    ("server", "snapshotLogSize"): "1Gi",
+    ("server", "logRetentionSize"): "8Gi",
     ("services",): {"client": {"type": "NodePort"}},
     ("auth", "rootSecretOverlap"): "0s",
     ("networkPolicy", "extraPeers"): [{"podSelector": {}}],
