@@ -274,9 +274,8 @@ class _StateOpener:
             return "the state has been deleted"
         if applied < _first_index(scan) - 1:
             return f"the state ends at {applied}, before the log begins"
-        # The check cannot find all damage. Without peers, a state that passes it is the best one.
-        if self._has_peers and checkpoint.is_damaged:
-            return "an earlier start found that the state is damaged"
+        # The check cannot find all damage. The next start tries the state again, because a defect
+        # in the program can end every member's process although their states are intact.
         if self._has_peers and crashed and checkpoint.is_suspect:
             return "the state has failed again before a scrub could verify it"
         try:

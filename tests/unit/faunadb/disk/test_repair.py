@@ -113,6 +113,17 @@ def test_repeated_failure_before_a_scrub_gives_up_the_state_if_it_can_be_replace
     assert has_state == restart(storage, reports_damage=True).has_state
 
 
+def test_restart_resumes_an_intact_state_that_was_given_up_after_repeated_failures() -> None:
+    storage = member(FOLLOWER)
+    restart(storage, reports_damage=True)
+    assert not restart(storage, reports_damage=True).has_state
+    directory = restart(storage)
+    assert directory.has_state
+    assert APPLIED == directory.recovered.state_applied.index
+    assert 1 == len(states(storage))
+    assert not restart(storage, reports_damage=True).has_state
+
+
 def test_single_member_stops_and_leaves_its_files_untouched() -> None:
     storage = member(SOLE_VOTER)
     damage(storage)

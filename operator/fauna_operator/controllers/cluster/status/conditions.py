@@ -285,7 +285,8 @@ def _damage_without_leader(observed: Observed, members: set[int]) -> str:
     if damaged and members <= set(damaged):
         return (
             f"members {damaged} have damaged states, and no member with an intact one responds;"
-            " bring such a member back, or restore a backup"
+            " bring such a member back, delete these pods so that their states are verified again,"
+            " or restore a backup"
         )
     if blocking := [key for key in damaged if observed.responses[key].blocks_election]:
         return (
