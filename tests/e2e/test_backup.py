@@ -21,7 +21,7 @@ from support.e2e.workload import Workload
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 NAMESPACE = "backups"
-MEGABYTES = 140  # three parts
+MEGABYTES = 190  # three parts, after compression
 ROUNDS = 5
 BASELINE_S = 30.0
 NODE_CPUS = 0.25  # four busy nodes share the host with clients, S3 and control plane

@@ -23,7 +23,7 @@ from fauna_client import Client, Contended, DeadlineExceeded, OutcomeUnknown, Un
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 
 MEGABYTES = 110
-TEXT_BYTES = 150_000  # random characters, which compress poorly
+TEXT_BYTES = 150_000  # random characters, which compress to three quarters
 BATCH_SIZE = 2  # documents per transaction; a larger one would run in a worker process
 THREADS = 4
 QUERY_TIMEOUT_S = 60.0
