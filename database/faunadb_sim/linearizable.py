@@ -309,8 +309,8 @@ class _Search:
 
 def _without_unobserved_writes(operations: list[Operation]) -> list[Operation]:
     """Drop the writes with an unknown outcome whose value no operation has read or expected."""
-    observed = {o.result for o in operations if o.kind == "read"}
-    observed |= {o.argument[0] for o in operations if o.kind == "cas"}
+    observed = [o.result for o in operations if o.kind == "read"]  # a list is not hashable
+    observed += [o.argument[0] for o in operations if o.kind == "cas"]
     return [
         o
         for o in operations

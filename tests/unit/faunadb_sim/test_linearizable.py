@@ -128,6 +128,7 @@ NOT_LINEARIZABLE: dict[str, list[Operation]] = {
         read(2, 6, 7),
     ],
     "an unknown write is seen before it started": [read(2, 0, 1), write(2, 2, 3, UNKNOWN)],
+    "an append that failed is seen": [append(1, 0, 1, FAILED), read([1], 2, 3)],
     "a duplicated element": [append(1, 0, 1), read([1, 1], 2, 3)],
     "an unknown append is applied twice": [append(1, 0, 1, UNKNOWN), read([1, 1], 2, 3)],
     "an element that was lost": [append(1, 0, 1), append(2, 2, 3), read([2], 4, 5)],
