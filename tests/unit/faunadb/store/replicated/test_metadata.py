@@ -35,7 +35,7 @@ def test_metadata_round_trips() -> None:
         assert record == read_metadata(reader)
 
 
-@pytest.mark.parametrize("raw", [b"", b"\x01", b"\x01\xc1", b"\x01\x91\x05"])
+@pytest.mark.parametrize("raw", [b"", b"\x02", b"\x02\xc1", b"\x02\x91\x05"])
 def test_invalid_metadata_is_malformed(raw: bytes) -> None:
     kv = MemoryKeyValue()
     kv.pairs[metadata_pair(StateMetadata())[0]] = raw
