@@ -234,13 +234,17 @@ async def test_unavailable_member_is_retried(tls: Path, tmp_path: Path, progress
 async def test_frozen_member_is_abandoned_for_the_next(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """The member keeps its connections open but stops responding."""
+    """The member keeps its connections open but stops responding.
+
+    The short timeout can also interrupt the next member, so its requests are not counted.
+    """
     frozen, other = FakeMember(report(2, applied=9)), FakeMember(report(3))
     frozen.delay_s = HANG_S
     async with serving(tls, frozen, other) as source:
         fetched = await replace(source, idle_timeout_s=0.5).fetch(tmp_path, progress)
     assert 5 == len(frozen.requests)
     assert "m-3" == fetched.candidate.report["name"]
+    assert other.history.pairs[fetched.index] == downloaded(tmp_path)
 
 
 async def test_permanent_error_is_not_retried(

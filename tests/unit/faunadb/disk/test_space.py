@@ -168,6 +168,13 @@ def test_free_pages_are_used_although_no_compaction_fits() -> None:
     assert SpaceVerdict.FITS is admission.check(SMALL_WRITE, only_deletes=False)
 
 
+def test_delete_that_could_fill_the_disk_with_page_splits_is_too_large() -> None:
+    full = admit(volume(LIMIT, state=Usage(LIMIT, LIMIT, LIMIT, 0)))
+
+    assert SpaceVerdict.FITS is full.check(WriteCost(500_000, 10_000), only_deletes=True)
+    assert SpaceVerdict.TOO_LARGE is full.check(WriteCost(5_000_000, 100_000), only_deletes=True)
+
+
 def test_fragmented_file_stops_growing_before_the_last_reserve() -> None:
     admission = admit(volume(LIMIT // 2, file=VOLUME * 9 // 10 + 20 * MIB))
 

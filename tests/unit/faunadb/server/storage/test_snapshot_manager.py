@@ -4,6 +4,7 @@ They use a simulated disk and a real event loop. "Safety rule" refers to docs/in
 """
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from random import Random
@@ -223,6 +224,30 @@ def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
     asyncio.run(run())
 
 
+def test_slow_receiver_does_not_fill_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It holds no log before its last block. After that, writes wait until it has timed out."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            manager, cost = harness.manager, WriteCost(stored=50_000)
+            transfer = manager.policy.outgoing.open(Position(), is_for_peer=True)
+            harness.apply_writes(3)
+            harness.tick(may_start=True)
+            assert harness.storage.applied == max(harness.log.compactions)
+            assert [block async for block in manager.block_reader.blocks(transfer)]
+            harness.apply_writes(60)
+            harness.set_free_space(SHORT_BYTES)
+            for _ in range(2):
+                harness.tick(may_start=True)
+                assert SpaceVerdict.WAIT is manager.check(cost, only_deletes=True)
+            assert transfer.end_index == max(harness.log.compactions)
+            monkeypatch.setattr("faunadb.disk.stream.outgoing.RESUMABLE_S", 0.0)
+            harness.tick(may_start=True)
+            assert harness.storage.applied == max(harness.log.compactions)
+
+    asyncio.run(run())
+
+
 def test_writes_wait_while_they_outrun_a_transfer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("faunadb.disk.stream.outgoing.RESPONSIVE_S", HANG_S)
 
@@ -296,6 +321,34 @@ def test_state_is_swapped_after_its_checkpoint_and_the_restart_of_the_log() -> N
                 assert reader.get(b"k%06d" % meta.id.index)
             await until(lambda: "state-1" not in harness.disk.list(""))
             assert not directory.checkpoints.durable.is_received
+
+    asyncio.run(run())
+
+
+def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
+    """A slow disk must not delay heartbeats, and the old state serves reads meanwhile."""
+
+    async def run() -> None:
+        async with running(Harness()) as harness:
+            meta, old = harness.receive(), harness.directory.engine
+            renaming, resume, installed = threading.Event(), threading.Event(), threading.Event()
+
+            def slow(_: int, operation: str, _path: str) -> None:
+                if operation == "rename" and not renaming.is_set():
+                    renaming.set()
+                    assert threading.current_thread() is not threading.main_thread()
+                    assert resume.wait(HANG_S)
+
+            harness.disk.plan = slow
+            harness.manager.install(meta, installed.set, keeps_log=True)
+            await until(renaming.is_set)
+            harness.tick(may_start=True)
+            with old.read() as reader:
+                assert reader.get(b"k000001")
+            assert old is harness.directory.engine
+            resume.set()
+            await until(installed.is_set)
+            await until(lambda: "state-1" not in harness.disk.list(""))
 
     asyncio.run(run())
 
