@@ -122,7 +122,7 @@ class Files(Protocol):
 class LogRestart(msgspec.Struct, frozen=True):
     """A WAL record that discards the log and restarts it after the installed snapshot `id`.
 
-    It is submitted once the snapshot directory is durable. The state is swapped after `token` is
+    It is submitted once the received state has a checkpoint. The state is swapped after `token` is
     reported as persisted. Only then does the Raft core receive `SnapshotPersisted`.
     """
 
@@ -181,9 +181,7 @@ class Recovered(msgspec.Struct, frozen=True):
     entries: tuple[Entry, ...]  # the retained log; the oldest entries may lack their payloads
     joined: bool  # an append or a snapshot has been accepted and fsynced (safety rule 23)
     state_applied: EntryId  # the last entry that the storage engine had applied when it was opened
-    has_state: bool = (
-        True  # if False, `snapshot` and `state_applied` describe the state that was lost
-    )
+    has_state: bool = True  # if False, `snapshot` and `state_applied` describe the lost state
 
 
 class Clock(Protocol):

@@ -22,7 +22,7 @@ from typing import Self
 
 import msgspec
 
-from faunadb.disk.ports import Describe, Description, StateImage, Usage
+from faunadb.disk.ports import StateImage, Usage
 from faunadb.errors import Corrupt
 
 SECTOR_BYTES = 512
@@ -604,12 +604,10 @@ class SimEngines:
         state.revert(version)
         return True
 
-    def describe(self, path: str, describe: Describe) -> Description:
-        with SimEngine(self._disk, path, SimState(self._pairs(path))).read() as reader:
-            return describe(reader)
+    def read_copy(self, path: str) -> SimReader:
+        return SimEngine(self._disk, path, SimState(self._pairs(path))).read()
 
-    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
-        check_cancelled()
+    def check(self, path: str) -> int:
         if path in self._disk.states and self._disk.states[path].is_damaged:
             raise Corrupt("state", f"a pair in {path} does not match its checksum")
         return len(self._pairs(path).keys)

@@ -39,7 +39,7 @@ from faunadb.backup.manifest import (
     name_tag,
 )
 from faunadb.backup.object_store import ObjectExists, ObjectStore
-from faunadb.backup.parts import PartWriter, iter_copy_pairs, read_copy
+from faunadb.backup.parts import PartWriter, iter_copy_pairs
 from faunadb.backup.progress import Progress
 from faunadb.backup.restore import RestoreOptions, Restorer
 from faunadb.backup.snapshot_source import FetchedSnapshot
@@ -171,14 +171,15 @@ def _upload(
 ) -> Manifest:
     """Upload all parts and return their manifest, which is not written yet."""
     engines, path = LmdbEngines(scratch), "snapshot"
-    record = read_copy(engines, path, describe_state)
+    with engines.read_copy(path) as reader:
+        record = describe_state(reader)
+        counts = DocumentCounts(reader, record.last_ts)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",
             f"{fetched.candidate.address} sent the state at {record.applied},"
             f" but reported {(fetched.term, fetched.index)}",
         )
-    counts = read_copy(engines, path, lambda reader: DocumentCounts(reader, record.last_ts))
     progress = context.progress
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
     run = context.random_bytes(4).hex() + name_tag(options.cluster)

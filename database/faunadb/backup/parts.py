@@ -10,20 +10,16 @@ Note: a part may be decompressed only after its SHA-256 has been verified. `read
 
 import hashlib
 import struct
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
-from typing import TypeVar
+from collections.abc import Iterator, Sequence
 
 import zstandard
 
 from faunadb.backup.manifest import PART_BYTES_MAX, Part, part_name
-from faunadb.disk.ports import Description, Engines
+from faunadb.disk.ports import Engines
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import Reader
 
 Pair = tuple[bytes, bytes]
-T = TypeVar("T")
 LEVEL = 3
 SLICE_BYTES = 1024 * 1024  # read each time a copy is opened; may map 16 times as much
 _HEAD = struct.Struct("<II")
@@ -150,21 +146,6 @@ def _check_order(last: bytes, pairs: Sequence[Pair], location: str, part: Part) 
         last = key
 
 
-def read_copy(engines: Engines, path: str, read: Callable[[Reader], T]) -> T:
-    """Open the state copy at `path` and return `read(reader)`. Raises `Corrupt`.
-
-    `read` must not keep a reference to the reader.
-    """
-    results: list[T] = []
-
-    def describe(reader: Reader) -> Description:
-        results.append(read(reader))
-        return Description()
-
-    engines.describe(path, describe)
-    return results[0]
-
-
 def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
     """Yield all pairs of a state copy except its metadata, in sorted batches. Raises `Corrupt`.
 
@@ -172,20 +153,21 @@ def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
     """
     for start, end in ((b"", keys.META), (keys.REQUESTS, None)):
         after = start
-        while pairs := read_copy(engines, path, partial(_slice, after=after, end=end)):
+        while pairs := _slice(engines, path, after, end):
             yield pairs
             after = pairs[-1][0]
 
 
-def _slice(reader: Reader, *, after: bytes, end: bytes | None) -> list[Pair]:
+def _slice(engines: Engines, path: str, after: bytes, end: bytes | None) -> list[Pair]:
     """Return about `SLICE_BYTES` of pairs with keys after `after` and before `end`."""
     pairs: list[Pair] = []
     size = 0
-    for key, value in reader.scan(after, end):
-        if key == after:
-            continue
-        pairs.append((key, value))
-        size += len(key) + len(value)
-        if size >= SLICE_BYTES:
-            break
+    with engines.read_copy(path) as reader:
+        for key, value in reader.scan(after, end):
+            if key == after:
+                continue
+            pairs.append((key, value))
+            size += len(key) + len(value)
+            if size >= SLICE_BYTES:
+                break
     return pairs

@@ -92,7 +92,7 @@ class DataDirectory:
 
     def create_state(self) -> BuiltState:
         """Create an empty state. A restart deletes it unless it has a checkpoint."""
-        number, _ = self._states.prepare()
+        number = self._states.prepare()
         try:
             return BuiltState(number, self._states.open(number))
         except OSError:

@@ -29,8 +29,8 @@ import os
 import struct
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
 from itertools import chain
 from pathlib import Path
 from types import TracebackType
@@ -41,14 +41,7 @@ from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import PageScan
-from faunadb.disk.ports import (
-    DATA_NAME,
-    PACE_BYTES,
-    Describe,
-    Description,
-    StateImage,
-    Usage,
-)
+from faunadb.disk.ports import DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
@@ -59,16 +52,12 @@ META_PAGES = 2  # one for each of the last two transactions
 LOCK_NAME = "lock.mdb"
 WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the file
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
-CHECK_POLL_S = 0.1  # interval between cancellation checks
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
 _AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 _pack_crc = struct.Struct("<I").pack
-
-_READ = os.O_RDONLY | os.O_CLOEXEC
-_WRITE = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 
 _CORRUPTION_ERRORS = (
     lmdb.CorruptedError,
@@ -87,7 +76,6 @@ class LmdbEngine:
     """One LMDB environment in the directory `path`. Raises `Corrupt` or OSError."""
 
     def __init__(self, root: Path, path: str, *, map_bytes: int = MAP_BYTES) -> None:
-        self._root, self.path = root, path
         self._written = self._page_bytes = 0
         try:
             self._env: Any = lmdb.open(
@@ -157,18 +145,6 @@ class LmdbEngine:
     def reader_check(self) -> int:
         """Release the reader slots of dead processes and return their number."""
         return int(self._env.reader_check())
-
-    def stats(self) -> dict[str, int]:
-        """Return size, key, page and reader counts for metrics."""
-        stat, info = self._env.stat(), self._env.info()
-        return {
-            "data_bytes": self.data_bytes(),
-            "pairs": int(stat["entries"]),
-            "depth": int(stat["depth"]),
-            "pages": int(stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]),
-            "readers": int(info["num_readers"]),
-            "last_transaction": int(info["last_txnid"]),
-        }
 
     def close(self) -> None:
         self._env.close()
@@ -367,20 +343,19 @@ class LmdbEngines:
         (self._root / path / LOCK_NAME).unlink(missing_ok=True)
         return status.st_ino == image.inode
 
-    def describe(self, path: str, describe: Describe) -> Description:
-        env = _open_copy(self._root / path)
-        try:
-            with LmdbReader(env) as reader:
-                return describe(reader)
-        except lmdb.Error as error:
-            raise Corrupt("snapshot", f"{path}: {error}") from error
-        finally:
-            env.close()
+    @contextmanager
+    def read_copy(self, path: str) -> Iterator[Reader]:
+        with closing(_open_copy(self._root / path)) as env:
+            try:
+                with LmdbReader(env) as reader:
+                    yield reader
+            except lmdb.Error as error:
+                raise Corrupt("snapshot", f"{path}: {error}") from error
 
-    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
+    def check(self, path: str) -> int:
         if (self._root / path / DATA_NAME).stat().st_size <= CHECK_IN_PROCESS_BYTES_MAX:
             return check_integrity(self._root / path)
-        return check_in_subprocess(self._root / path, check_cancelled)
+        return check_in_subprocess(self._root / path)
 
 
 def check_integrity(path: Path) -> int:
@@ -411,7 +386,7 @@ def check_integrity(path: Path) -> int:
 
 def _drop_page_cache(path: Path) -> None:
     """Evict a checked file from the page cache, which counts toward the memory limit."""
-    file = DirectoryFile(os.open(path, _READ))
+    file = DirectoryFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
     file.drop_cache(0, 0)  # length 0 means the entire file
     file.close()
 
@@ -433,41 +408,24 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     return count, last
 
 
-def check_in_subprocess(path: Path, check_cancelled: Callable[[], None]) -> int:
-    """Run `check_integrity` in a subprocess and return the number of keys.
+def check_in_subprocess(path: Path) -> int:
+    """Run `check_integrity` in a subprocess and return the number of keys. Raises `Corrupt`.
 
     A corrupt page can crash the reader, and a subprocess holds none of this process's locks.
-    `check_cancelled` is called periodically and may raise to cancel. Raises `Corrupt` if the check
-    fails.
     """
-    with subprocess.Popen(  # noqa: S603 - our own interpreter and module
+    process = subprocess.run(  # noqa: S603 - our own interpreter and module
         [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},
         stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-    ) as process:
-        try:
-            stdout, stderr = _wait_for_output(process, check_cancelled)
-        except BaseException:
-            process.kill()
-            raise
+        capture_output=True,
+        check=False,
+    )
     if process.returncode != 0:
-        last = stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        last = process.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise Corrupt(
             "snapshot", f"integrity check of {path.name} exited with {process.returncode}: {last}"
         )
-    return int(stdout)
-
-
-def _wait_for_output(
-    process: "subprocess.Popen[bytes]", check_cancelled: Callable[[], None]
-) -> tuple[bytes, bytes]:
-    while True:
-        try:
-            return process.communicate(timeout=CHECK_POLL_S)
-        except subprocess.TimeoutExpired:
-            check_cancelled()
+    return int(process.stdout)
 
 
 def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:

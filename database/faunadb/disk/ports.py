@@ -110,13 +110,13 @@ class Engines(Protocol):
         """
         ...
 
-    def describe(self, path: str, describe: Describe) -> Description:
-        """Open a copy read-only and return the result of `describe`. Raises `Corrupt`."""
+    def read_copy(self, path: str) -> AbstractContextManager[Reader]:
+        """Read a state that is not open, without its lock file. Raises `Corrupt`."""
         ...
 
-    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
-        """Verify every key of a copy and return their number. Raises `Corrupt`.
+    def check(self, path: str) -> int:
+        """Verify every key of a state that is not open, and return their number.
 
-        `check_cancelled` is called periodically during a long check and may raise to cancel.
+        Raises `Corrupt`.
         """
         ...

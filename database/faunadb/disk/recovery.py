@@ -130,7 +130,7 @@ def _snapshot_meta(state: Description) -> SnapshotMeta | None:
     """Describe a state as the snapshot on which Raft's log is based, unless it is empty."""
     if state.configuration is None:
         return None
-    return SnapshotMeta(state.applied, state.configuration, b"", state.configuration_id)
+    return SnapshotMeta(state.applied, state.configuration, state.configuration_id)
 
 
 def _has_other_voters(scan: LogScan, checkpoint: Checkpoint, identity: Identity) -> bool:
@@ -249,7 +249,7 @@ class _StateOpener:
         if _first_index(scan) <= 1:
             self._notes += [f"{state}: rebuilding"] if checkpoint.state else []
             write_checkpoint(self._files, msgspec.structs.replace(checkpoint, state=0))
-            number, _ = self._states.prepare()  # first, so that no number is reused
+            number = self._states.prepare()  # first, so that no number is reused
             self._states.remove(lambda other: other != number)
             return LiveState(self._states.open(number), number), None
         if checkpoint.description.applied.index < _first_index(scan) - 1:
@@ -263,7 +263,7 @@ class _StateOpener:
                 " Restore a backup, or recover from a member whose state is intact",
             )
         self._notes.append(f"{state}: waiting for a snapshot from the leader")
-        number, _ = self._states.prepare()
+        number = self._states.prepare()
         lost = msgspec.structs.replace(checkpoint, is_damaged=bool(checkpoint.state))
         return LiveState(self._states.open(number), number), lost
 
@@ -297,7 +297,7 @@ class _StateOpener:
             self._notes.append(f"{path} was copied without a clean shutdown: verifying it")
             verify = True
         if verify:
-            self._engines.check(path, lambda: None)
+            self._engines.check(path)
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
             with engine.read() as reader:

@@ -28,12 +28,11 @@ class StateDirs:
         """Open a state that is newly built or has been reverted to its checkpoint."""
         return self._engines.open(state_path(number))
 
-    def prepare(self) -> tuple[int, str]:
-        """Create the next state directory and return its number and path."""
+    def prepare(self) -> int:
+        """Create the next state directory and return its number."""
         number = self.newest() + 1
-        path = state_path(number)
-        self._files.make_directory(path)
-        return number, path
+        self._files.make_directory(state_path(number))
+        return number
 
     def remove(self, is_unused: Callable[[int], bool]) -> None:
         """Remove the states whose number `is_unused`. This can be slow for large states."""

@@ -192,12 +192,10 @@ class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
 
     - `id` is the last entry that the snapshot includes.
     - `configuration` is the configuration at that entry.
-    - `digest` is the SHA-256 of a local snapshot's manifest, and otherwise empty.
     - `configuration_id` is the entry that introduced `configuration`. Membership changes use it for
       compare-and-set, so the state machine stores both together. The core requires it.
     """
 
     id: EntryId
     configuration: Configuration
-    digest: bytes
     configuration_id: EntryId = NO_ENTRY

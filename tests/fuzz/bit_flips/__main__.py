@@ -55,7 +55,7 @@ class Fuzzer:
         self._path.parent.mkdir()
         engine = LmdbEngine(root, STATE, map_bytes=MAP_BYTES)
         self._model: Model = populate(engine, Random(seed))
-        assert engine.stats()["depth"] >= 3
+        assert engine._env.stat()["depth"] >= 3
         engine.close()
         self._intact = self._path.read_bytes()
 

@@ -117,7 +117,7 @@ RAFT_MESSAGES: list[messages.Message] = [
     messages.AppendResponse(MEMBER_ID, TERM, Index(9), rejected=True, hint=ENTRY_ID),
     messages.Heartbeat(MEMBER_ID, TERM, Index(8), 2**52, 0),
     messages.InstallSnapshot(
-        MEMBER_ID, TERM, entries.SnapshotMeta(ENTRY_ID, CONFIGURATION, b"d" * 32, ENTRY_ID)
+        MEMBER_ID, TERM, entries.SnapshotMeta(ENTRY_ID, CONFIGURATION, ENTRY_ID)
     ),
     messages.ReadResponse(MEMBER_ID, TERM, 7, Index(9)),
     messages.TimeoutNow(MEMBER_ID, TERM),

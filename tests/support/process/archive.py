@@ -14,9 +14,7 @@ from typing import Any
 
 from faunadb.backup.archive_format import ArchiveListing, parse_listing
 from faunadb.disk.lmdb_engine import LmdbEngines
-from faunadb.server.bootstrap import describe as describe_member
 from faunadb.state_machine import describe
-from faunadb.store.keyspace.ports import Reader
 from support.process.cluster import (
     DIE_WITH_PARENT,
     LOGS,
@@ -124,15 +122,9 @@ def list_archive(store: Path, source: Cluster) -> ArchiveListing:
 def applied_state(member: MemberProcess) -> tuple[int, str]:
     """Return the applied index and the state hash of a cleanly stopped member."""
     number = max(path.name for path in member.data_dir.glob("state-*"))
-    found: list[tuple[int, str]] = []
-
-    def describe_and_capture(reader: Reader) -> Any:
+    with LmdbEngines(member.data_dir).read_copy(number) as reader:
         record = describe(reader)
-        found.append((record.applied[1], record.state_hash.hex()))
-        return describe_member(reader)
-
-    LmdbEngines(member.data_dir).describe(number, describe_and_capture)
-    return found[0]
+    return record.applied[1], record.state_hash.hex()
 
 
 def write_mark(source: Cluster, text: str) -> int:

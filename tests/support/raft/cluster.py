@@ -429,7 +429,7 @@ class Cluster:
         node = self.members[member]
         id_, configuration = node.configuration or node.core.committed_configuration
         raw_id = self._id_at(node, node.applied_through)
-        return SnapshotMeta(raw_id, configuration, b"digest", id_)
+        return SnapshotMeta(raw_id, configuration, id_)
 
     def _id_at(self, node: Member, index: int) -> EntryId:
         if node.disk.snapshot is not None and node.disk.snapshot.id.index == index:

@@ -142,7 +142,7 @@ class IncomingState:
                 raise Malformed("the snapshot has no voters")
             self._take_checkpoint(self._engine, self._receiver.received)
         self._is_finished = True
-        return SnapshotMeta(state.applied, state.configuration, b"", state.configuration_id)
+        return SnapshotMeta(state.applied, state.configuration, state.configuration_id)
 
     def move_to(self, path: str) -> None:
         """Close the finished state and rename its directory, without syncing that."""

@@ -23,7 +23,6 @@ from faunadb.disk.lmdb_engine import (
     check_in_subprocess,
     scrub,
 )
-from faunadb.disk.ports import Description
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
 
@@ -144,9 +143,9 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
                 read()
     damaged.close()
     with pytest.raises(Corrupt):
-        LmdbEngines(tmp_path).check("state-1", lambda: None)
+        LmdbEngines(tmp_path).check("state-1")
     with pytest.raises(Corrupt, match="exited with 1"):
-        check_in_subprocess(tmp_path / "state-1", lambda: None)
+        check_in_subprocess(tmp_path / "state-1")
 
 
 def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: Path) -> None:
@@ -166,7 +165,7 @@ def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: 
         damaged[byte] ^= 8
         data.write_bytes(damaged)
         try:
-            LmdbEngines(tmp_path).check("state-1", lambda: None)
+            LmdbEngines(tmp_path).check("state-1")
             reopened = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
             with reopened.read() as reader:
                 assert all(reader.get(key) is not None for key in keys), byte
@@ -178,19 +177,6 @@ def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: 
 
 def _is_branch(page: bytes) -> bool:
     return page[10] == 1  # P_BRANCH, in the flags of a page header
-
-
-def test_integrity_check_can_be_cancelled(engine: LmdbEngine, tmp_path: Path) -> None:
-    """A member has 30 s to shut down, and checking a large copy takes longer."""
-    with engine.write() as writer:
-        writer.put_many([(b"%06d" % number, bytes(900)) for number in range(50_000)])
-    engine.force_sync()
-
-    def stop() -> None:
-        raise InterruptedError("the member is shutting down")
-
-    with pytest.raises(InterruptedError):
-        check_in_subprocess(tmp_path / "state-1", stop)
 
 
 def test_scrub_returns_the_start_of_the_next_slice(engine: LmdbEngine) -> None:
@@ -208,10 +194,10 @@ def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:
 
     with pytest.raises(Corrupt):
         LmdbEngines(tmp_path).open("state-1")
+    with pytest.raises(Corrupt), LmdbEngines(tmp_path).read_copy("state-1"):
+        pass
     with pytest.raises(Corrupt):
-        LmdbEngines(tmp_path).describe("state-1", lambda _: Description())
-    with pytest.raises(Corrupt):
-        LmdbEngines(tmp_path).check("state-1", lambda: None)
+        LmdbEngines(tmp_path).check("state-1")
     with pytest.raises(OSError, match="No such file"):
         LmdbEngines(tmp_path).open("state-2/nowhere")
 
@@ -224,14 +210,9 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
     shutil.copy(tmp_path / "state-1/data.mdb", tmp_path / "copy")
 
     engines = LmdbEngines(tmp_path, map_bytes=MAP_BYTES)
-    assert (
-        5000
-        == engines.check("copy", lambda: None)
-        == check_in_subprocess(tmp_path / "copy", lambda: None)
-    )
+    assert 5000 == engines.check("copy") == check_in_subprocess(tmp_path / "copy")
     assert (tmp_path / "copy" / "data.mdb").stat().st_size == engine.data_bytes()
-    stats = engine.stats()
-    assert (5000, 0) == (stats["pairs"], engine.reader_check())
+    assert (5000, 0) == (engine.usage().pairs, engine.reader_check())
 
 
 def test_full_map_raises_oserror(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.lmdb_engine import META_PAGES, LmdbEngine
 from faunadb.disk.ports import DATA_NAME
 from faunadb.errors import Corrupt
 from support.disk.streams import pairs_of
@@ -46,7 +46,7 @@ def test_scan_returns_the_pairs_of_its_transaction_from_any_key(engine: LmdbEngi
                 assert expected[number] == next(reader.scan(key, None))
                 following = list(islice(reader.scan(key + b"\0", None), 2))
                 assert expected[number + 1 : number + 3] == following
-    assert engine.stats()["depth"] >= 3
+    assert engine._env.stat()["depth"] >= 3
 
 
 def test_damaged_page_yields_no_wrong_pair(engine: LmdbEngine, tmp_path: Path) -> None:
@@ -87,5 +87,6 @@ def test_scan_drops_only_the_pages_that_were_not_in_memory(
     with engine.read_in_bulk() as reader:
         assert pairs_of(engine) == dict(reader.scan(b"", None))
 
-    assert (0 if is_cached else engine.stats()["pages"]) == len(set(dropped))
+    pages = engine.usage().used_bytes // PAGE_BYTES - META_PAGES
+    assert (0 if is_cached else pages) == len(set(dropped))
     assert not any(offset % PAGE_BYTES for offset in dropped)

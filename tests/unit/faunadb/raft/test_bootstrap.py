@@ -50,7 +50,7 @@ ONE = MemberId(1)
 def meta(term: int, index: int) -> SnapshotMeta:
     _, configuration = core(Cluster.with_voters(3), 1).configuration
     first = EntryId(Term(1), Index(1))
-    return SnapshotMeta(EntryId(Term(term), Index(index)), configuration, b"d", first)
+    return SnapshotMeta(EntryId(Term(term), Index(index)), configuration, first)
 
 
 def data(term: int, index: int) -> Entry:

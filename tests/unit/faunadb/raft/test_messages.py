@@ -61,7 +61,7 @@ CONFIGURATION = Configuration(
     learners=(Peer(MemberId(2), "m2", b""),),
     highest_member_id=MemberId(2),
 )
-META = SnapshotMeta(id_(4, 9), CONFIGURATION, b"d" * 32, id_(1, 1))
+META = SnapshotMeta(id_(4, 9), CONFIGURATION, id_(1, 1))
 BLOCK = join_entries([entry(4, 10), entry(5, 11, b"")])
 MESSAGES: list[Message] = [
     PreVoteRequest(ONE, FIVE, id_(4, 9)),

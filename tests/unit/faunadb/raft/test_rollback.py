@@ -161,7 +161,7 @@ def arbitrary_message(rng: random.Random, term: Term) -> Message:
         AppendEntries(sender, term, prev, index, join_entries(entries)),
         AppendResponse(sender, term, index, rng.random() < 0.5, entry_id()),
         Heartbeat(sender, term, index, 1, 0),
-        InstallSnapshot(sender, term, SnapshotMeta(prev, configuration(), b"", entry_id())),
+        InstallSnapshot(sender, term, SnapshotMeta(prev, configuration(), entry_id())),
         TimeoutNow(sender, term),
         VoteResponse(sender, term, granted=True),
     ]
