@@ -20,7 +20,7 @@ from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decod
 from faunadb.disk.stream.outgoing import Transfer
 from faunadb.disk.stream.sender import BlockRead, SenderLimits, StreamAborted
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import CompactionStage
 from faunadb.node.member import Member
 from faunadb.ports import Files, SpaceVerdict, WriteCost
 from faunadb.raft.core import StorageView
@@ -140,7 +140,7 @@ class SimSnapshots:
         self._thread.submit("state discard", self._scheduler.uniform_us(0, 50 * US_PER_MS), drop)
 
     @property
-    def stage(self) -> SnapshotStage:
+    def stage(self) -> CompactionStage:
         return self._policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:

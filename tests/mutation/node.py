@@ -380,11 +380,11 @@ MUTATIONS = (
         test=f"{TESTS}/test_member.py::test_member_campaigns_as_soon_as_disk_recovers",
     ),
     Mutation(
-        name="all voters take snapshots at the same time",
+        name="all voters compact at the same time",
         file="node/coordinator.py",
         old="may_start=ticket == GRANTED",
         new="may_start=ticket is not None",
-        test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_take_snapshots_one_at_a_time",
+        test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_compact_one_at_a_time",
     ),
     Mutation(
         name="unapplied writes do not count against a storage quota",

@@ -13,17 +13,17 @@ from typing import NamedTuple, Protocol
 from faunadb.model.codec import HashPoint, RaiseFeatureLevel
 from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
-from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import GRANTED, CompactionScheduler, CompactionStage
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader.leadership import Leadership
 from faunadb.node.routing.messages import (
     ClusterTime,
+    CompactionTicket,
     HashReport,
     MemberStatus,
     NodeMessage,
     RateUsage,
-    SnapshotTicket,
 )
 from faunadb.node.routing.messenger import Messenger
 from faunadb.node.routing.router import Router
@@ -62,7 +62,7 @@ class ElapsedTicks(NamedTuple):
 
 
 class SnapshotService(LocalDisk, Protocol):
-    """Creates, sends and installs snapshots. See `server/storage/snapshot_manager.py`."""
+    """Sends and installs snapshots, and compacts. See `server/storage/snapshot_manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
@@ -76,7 +76,7 @@ class SnapshotService(LocalDisk, Protocol):
     def discard(self) -> None: ...
 
     @property
-    def stage(self) -> SnapshotStage: ...
+    def stage(self) -> CompactionStage: ...
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         """Start a due compaction if `may_start`, and return the last index to evict."""
@@ -84,7 +84,7 @@ class SnapshotService(LocalDisk, Protocol):
 
 
 class Coordinator:
-    """Runs the policies for time, disk space, feature levels, snapshots, rates and state hashes.
+    """Runs the policies for time, disk space, feature levels, compaction, rates and state hashes.
 
     `diverged` holds the members whose state hash differed from this member's.
     """
@@ -109,7 +109,7 @@ class Coordinator:
         self._effects, self._messenger = effects, messenger
         self._clock, self._cluster_clock = clock, cluster_clock
         self._disk_admission, self._snapshots, self._rates = disk_admission, snapshots, rates
-        self._snapshot_scheduler = SnapshotScheduler(core.member)
+        self._scheduler = CompactionScheduler(core.member)
         self._discard_reports = 0  # status intervals for which a discard has been wanted
         self._discard_request = int.from_bytes(state.process[:7], "big")  # the latest one
         self.diverged: set[MemberId] = set()
@@ -124,7 +124,7 @@ class Coordinator:
             self._maybe_transfer_leadership()
             self._request_discard()
         if self.is_disk_check_urgent or elapsed.ends(self._disk_check_ticks(), offset=1):
-            self._snapshot_and_evict()
+            self._compact_and_evict()
         if elapsed.ends(RATES_EVERY_TICKS) and (
             usage := self._rates.take_usage(self._clock.monotonic_s())
         ):
@@ -143,8 +143,8 @@ class Coordinator:
                 self._on_cluster_time(message)
             case HashReport():
                 self._compare_hash(sender, message)
-            case SnapshotTicket(ticket):
-                self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
+            case CompactionTicket(ticket):
+                self._scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
             case RateUsage(usage):
                 self._rates.add_usage(usage, self._clock.monotonic_s())
 
@@ -158,7 +158,7 @@ class Coordinator:
 
     def applied(self, entries: tuple[Entry, ...]) -> None:
         """Count applied entries toward the next check of the disk."""
-        self._snapshot_scheduler.record_applied(sum(len(entry.raw) for entry in entries))
+        self._scheduler.record_applied(sum(len(entry.raw) for entry in entries))
 
     # ------------------------------------------------------------ status reports
 
@@ -258,12 +258,12 @@ class Coordinator:
         if message.term >= self._core.term and self._cluster_clock.sync_with_leader(message.time):
             self._router.leader_changed()  # resend the writes that needed a time for their ID
 
-    # ------------------------------------------------------------ disk space and snapshots
+    # ------------------------------------------------------------ disk space and compaction
 
     @property
     def is_disk_check_urgent(self) -> bool:
         """Whether the disk must be measured at the next tick, and not at the regular interval."""
-        return self._snapshot_scheduler.eviction_check_due or self._disk_admission.is_waiting
+        return self._scheduler.eviction_check_due or self._disk_admission.is_waiting
 
     def _disk_check_ticks(self) -> int:
         has_changed = self._state.stored != self._disk_admission.measured_index
@@ -280,13 +280,13 @@ class Coordinator:
             self._discard_reports = 0
             self._effects.step(DiscardRequested(0))
 
-    def _snapshot_and_evict(self) -> None:
+    def _compact_and_evict(self) -> None:
         """Announce the ticket, start a compaction if it is granted, and evict entries."""
-        scheduler = self._snapshot_scheduler
+        scheduler = self._scheduler
         ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
         if ticket is not None:
             for voter in scheduler.ticket_recipients(self._core.configuration.value):
-                self._messenger.send(voter, SnapshotTicket(ticket))
+                self._messenger.send(voter, CompactionTicket(ticket))
         level = self._disk_admission.local_level()
         through = self._snapshots.tick(self._state.stored, may_start=ticket == GRANTED)
         measured = self._state.stored

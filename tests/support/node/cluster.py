@@ -15,7 +15,7 @@ from typing import Any
 
 from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import CompactionStage
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, Outcome, Query
@@ -188,7 +188,7 @@ class FakeSnapshots:
         self.ticks = self.discards = 0
         self.wants_discard = False
         self.sending_to: list[MemberId] = []  # These transfers never end.
-        self.stage = SnapshotStage.IDLE
+        self.stage = CompactionStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.accepts_deletes if only_deletes else self.accepts_writes
@@ -214,7 +214,7 @@ class FakeSnapshots:
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         if may_start:
-            self.stage = SnapshotStage.TAKING
+            self.stage = CompactionStage.RUNNING
         self.ticks += 1
         return Index(0)
 

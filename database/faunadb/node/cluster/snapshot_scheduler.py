@@ -22,15 +22,15 @@ WAIT_S_MAX = 1800.0  # the longest wait, in case another member's compaction han
 EVICT_EVERY_BYTES = 4 * 1024 * 1024
 
 
-class SnapshotStage(Enum):
+class CompactionStage(Enum):
     """The progress of a member's next state compaction."""
 
     IDLE = auto()
     DUE = auto()
-    TAKING = auto()
+    RUNNING = auto()
 
 
-class SnapshotScheduler:
+class CompactionScheduler:
     """One member's view of the compaction queue. Times are seconds on its monotonic clock."""
 
     def __init__(self, own: MemberId) -> None:
@@ -44,16 +44,16 @@ class SnapshotScheduler:
         """Record the ticket that another member announced."""
         self._peer_tickets[member] = (ticket, now_s)
 
-    def ticket(self, stage: SnapshotStage, now_s: float) -> int | None:
+    def ticket(self, stage: CompactionStage, now_s: float) -> int | None:
         """Return the ticket to announce: `GRANTED` if a compaction may run, or None."""
         self._peer_tickets = {
             member: seen
             for member, seen in self._peer_tickets.items()
             if now_s - seen[1] < TICKET_TTL_S
         }
-        if stage is not SnapshotStage.DUE:
+        if stage is not CompactionStage.DUE:
             self._own_ticket = None
-            return GRANTED if stage is SnapshotStage.TAKING else None
+            return GRANTED if stage is CompactionStage.RUNNING else None
         own, taken_s = self._own_ticket = self._own_ticket or (self._next_ticket(), now_s)
         is_first = all(
             (own, self._own_id) < (ticket, member)

@@ -89,8 +89,8 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
     time: SteadyTime
 
 
-class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The sender's position in the snapshot queue. See `node/cluster/snapshot_scheduler.py`."""
+class CompactionTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """The sender's position in the compaction queue. See `node/cluster/snapshot_scheduler.py`."""
 
     ticket: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
@@ -129,7 +129,7 @@ NodeMessage = (
     | MemberStatus
     | HashReport
     | ClusterTime
-    | SnapshotTicket
+    | CompactionTicket
     | CancelForward
     | RateUsage
 )

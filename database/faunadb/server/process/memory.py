@@ -32,7 +32,7 @@ TLS_CONNECTION_BYTES = 64 * 1024  # until its buffers grow
 STREAM_CHANGE_BYTES = 24
 TRIM_INTERVAL_S = 10.0
 MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
-TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot chunks
+TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot blocks
 # Garbage collector thresholds, far above the number of objects that in-flight requests hold.
 # Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
 GC_THRESHOLDS = (50_000, 20, 50)

@@ -20,7 +20,7 @@ from typing import Protocol, TypeVar
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import CompactionStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
@@ -109,7 +109,7 @@ class SnapshotManager:
         self._replacements.put_nowait(self._discard)
 
     @property
-    def stage(self) -> SnapshotStage:
+    def stage(self) -> CompactionStage:
         return self.policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:

@@ -29,7 +29,7 @@ from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, 
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import CompactionStage
 from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, SnapshotMeta
 from faunadb.raft.events import Token
@@ -102,11 +102,11 @@ class SnapshotPolicy:
     # ------------------------------------------------------------ periodic decisions
 
     @property
-    def stage(self) -> SnapshotStage:
+    def stage(self) -> CompactionStage:
         """Whether a compaction is in progress, due, or neither."""
         if self.compactor.is_running:
-            return SnapshotStage.TAKING
-        return SnapshotStage.DUE if self._is_compaction_due() else SnapshotStage.IDLE
+            return CompactionStage.RUNNING
+        return CompactionStage.DUE if self._is_compaction_due() else CompactionStage.IDLE
 
     def tick(self, applied: Index, *, may_start: bool) -> TickResult:
         """Measure the disk, compact the WAL, and report whether a compaction may start.

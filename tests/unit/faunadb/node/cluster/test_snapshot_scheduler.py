@@ -1,4 +1,4 @@
-"""Tests that voters take snapshots one at a time, with a bounded wait.
+"""Tests that voters compact their states one at a time, with a bounded wait.
 
 These cover safety rule 21 in docs/internals/safety.md.
 """
@@ -10,8 +10,8 @@ from faunadb.node.cluster.snapshot_scheduler import (
     GRANTED,
     PROPAGATION_S,
     WAIT_S_MAX,
-    SnapshotScheduler,
-    SnapshotStage,
+    CompactionScheduler,
+    CompactionStage,
 )
 from faunadb.raft.entries import MemberId
 from support.node import Cluster, Host
@@ -23,42 +23,42 @@ def all_due(size: int) -> Cluster:
     cluster = Cluster(size)
     cluster.elect()
     for host in cluster.hosts:
-        host.snapshots.stage = SnapshotStage.DUE
+        host.snapshots.stage = CompactionStage.DUE
     return cluster
 
 
-def tick_and_list_snapshotting(cluster: Cluster) -> list[Host]:
+def tick_and_list_compacting(cluster: Cluster) -> list[Host]:
     cluster.tick(6 * SECONDS)
-    return [host for host in cluster.hosts if host.snapshots.stage is SnapshotStage.TAKING]
+    return [host for host in cluster.hosts if host.snapshots.stage is CompactionStage.RUNNING]
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
-@pytest.mark.parametrize("afterwards", [SnapshotStage.IDLE, SnapshotStage.DUE])
-def test_voters_take_snapshots_one_at_a_time(size: int, afterwards: SnapshotStage) -> None:
-    """A member whose snapshot failed and is due again queues behind the waiting members."""
+@pytest.mark.parametrize("afterwards", [CompactionStage.IDLE, CompactionStage.DUE])
+def test_voters_compact_one_at_a_time(size: int, afterwards: CompactionStage) -> None:
+    """A member whose compaction failed and is due again queues behind the waiting members."""
     cluster, order = all_due(size), []
     for _ in range(size):
-        taking = tick_and_list_snapshotting(cluster)
-        assert 1 == len(taking)
-        order += taking
-        taking[0].snapshots.stage = afterwards
+        running = tick_and_list_compacting(cluster)
+        assert 1 == len(running)
+        order += running
+        running[0].snapshots.stage = afterwards
 
     assert cluster.hosts == order
 
 
-def test_unreachable_member_loses_its_snapshot_slot() -> None:
+def test_unreachable_member_loses_its_turn() -> None:
     cluster = all_due(3)
-    (first,) = tick_and_list_snapshotting(cluster)
+    (first,) = tick_and_list_compacting(cluster)
     cluster.isolate(first)
 
-    assert cluster.hosts[:2] == tick_and_list_snapshotting(cluster)
+    assert cluster.hosts[:2] == tick_and_list_compacting(cluster)
 
 
-def test_wait_behind_stalled_snapshot_is_bounded() -> None:
-    scheduler, granted = SnapshotScheduler(MemberId(1)), []
+def test_wait_behind_stalled_compaction_is_bounded() -> None:
+    scheduler, granted = CompactionScheduler(MemberId(1)), []
     for now_s in (0.0, PROPAGATION_S, WAIT_S_MAX - 1, WAIT_S_MAX):
         scheduler.record_ticket(MemberId(2), GRANTED, now_s)
-        granted.append(GRANTED == scheduler.ticket(SnapshotStage.DUE, now_s))
+        granted.append(GRANTED == scheduler.ticket(CompactionStage.DUE, now_s))
 
     assert [False, False, False, True] == granted
 

@@ -16,7 +16,7 @@ from faunadb.disk.stream.blocks import Position
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.node.cluster.snapshot_scheduler import CompactionStage
 from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
@@ -168,7 +168,7 @@ def test_due_compaction_waits_for_permission() -> None:
             for _ in range(3):
                 harness.tick(may_start=False)
                 await harness.manager.run_blocking(int)
-            assert (SnapshotStage.DUE, "queued") == (harness.manager.stage, compactor.state)
+            assert (CompactionStage.DUE, "queued") == (harness.manager.stage, compactor.state)
             harness.tick(may_start=True)
             await until(lambda: compactor.completed)
             assert "state-1" not in harness.disk.list("")
