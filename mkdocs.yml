@@ -155,4 +155,5 @@ nav:
   - Internals:
       - internals/safety.md
       - internals/decisions.md
+      - internals/storage-design.md
       - internals/performance-experiments.md
