@@ -352,10 +352,10 @@ class LmdbEngines:
             except lmdb.Error as error:
                 raise Corrupt("snapshot", f"{path}: {error}") from error
 
-    def check(self, path: str) -> int:
-        if (self._root / path / DATA_NAME).stat().st_size <= CHECK_IN_PROCESS_BYTES_MAX:
-            return check_integrity(self._root / path)
-        return check_in_subprocess(self._root / path)
+    def check(self, path: str, *, may_crash: bool = False) -> int:
+        is_large = (self._root / path / DATA_NAME).stat().st_size > CHECK_IN_PROCESS_BYTES_MAX
+        check = check_in_subprocess if may_crash or is_large else check_integrity
+        return check(self._root / path)
 
 
 def check_integrity(path: Path) -> int:

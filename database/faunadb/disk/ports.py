@@ -114,9 +114,9 @@ class Engines(Protocol):
         """Read a state that is not open, without its lock file. Raises `Corrupt`."""
         ...
 
-    def check(self, path: str) -> int:
+    def check(self, path: str, *, may_crash: bool = False) -> int:
         """Verify every key of a state that is not open, and return their number.
 
-        Raises `Corrupt`.
+        Raises `Corrupt`. With `may_crash`, it does so even if the damage kills the reader.
         """
         ...

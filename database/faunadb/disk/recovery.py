@@ -297,7 +297,7 @@ class _StateOpener:
             self._notes.append(f"{path} was copied without a clean shutdown: verifying it")
             verify = True
         if verify:
-            self._engines.check(path)
+            self._engines.check(path, may_crash=has_crashed(self._files) or checkpoint.is_damaged)
         with ExitStack() as on_error:
             engine = on_error.enter_context(closing(self._states.open(checkpoint.state)))
             with engine.read() as reader:

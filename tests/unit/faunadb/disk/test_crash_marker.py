@@ -1,5 +1,6 @@
 """Tests that a state which crashes its reader or cannot be opened is rebuilt at startup."""
 
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -73,6 +74,23 @@ def test_state_that_cannot_be_opened_is_rebuilt(member: StoredMember, tmp_path: 
     member.crash()
 
     assert ["rebuilding"] == [note.rpartition(": ")[2] for note in notes]
+
+
+def test_state_that_crashes_its_reader_does_not_crash_the_check_at_startup(
+    member: StoredMember, tmp_path: Path
+) -> None:
+    """A damaged offset of a pair leads LMDB beyond the end of the file."""
+    data = next(tmp_path.glob("state-*/data.mdb"))
+    block = bytearray(data.read_bytes())
+    for at in range(2 * 4096, len(block), 4096):
+        block[at + 17] |= 0xF0  # the high byte of the first offset
+    data.write_bytes(block)
+    (tmp_path / CRASHED).write_text("Fatal Python error: Bus error")
+
+    notes = member.open().notes
+    member.crash()
+
+    assert f"exited with {-signal.SIGBUS}" in notes[0]
 
 
 def test_invalid_page_raises_corrupt(member: StoredMember, tmp_path: Path) -> None:
