@@ -16,7 +16,7 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_copy, read_part
+from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_part
 from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
 from faunadb.disk.state_dirs import state_path
 from faunadb.model.codec import FEATURE_LEVEL_BASE
@@ -79,7 +79,8 @@ class Backup:
         host.member.state.flush()  # a real backup starts with a read, which flushes the state
         directory, engines = host.process.directory, SimEngines(host.disk)
         path = state_path(directory.state.number)
-        record = read_copy(engines, path, describe_state)
+        with engines.read_copy(path) as reader:
+            record = describe_state(reader)
         writer = PartWriter(1, "0" * 8)
         for pairs in iter_copy_pairs(engines, path):
             writer.add(pairs)
