@@ -20,7 +20,7 @@ def test_recovering_member_does_not_appear_empty() -> None:
 
     request = InitRequest(cluster_id=IDENTITY.cluster_id.hex(), incarnation=1)
     for call in (member.cluster(), member.init(request), member.catch_up()):
-        with pytest.raises(AdminError, match="rebuilt") as error:
+        with pytest.raises(AdminError, match="recovering its data directory") as error:
             asyncio.run(call)
         assert "unavailable" == error.value.code
     assert "recovering" == member.ready()
