@@ -76,6 +76,7 @@ class LmdbEngine:
     """One LMDB environment in the directory `path`. Raises `Corrupt` or OSError."""
 
     def __init__(self, root: Path, path: str, *, map_bytes: int = MAP_BYTES) -> None:
+        self.path = path
         self._written = self._page_bytes = 0
         try:
             self._env: Any = lmdb.open(

@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.directory import DataDirectory
+from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.lmdb_engine import is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
@@ -284,8 +285,9 @@ class RunningMember:
         self.snapshots.scrubber.hurry()
 
     def _worker_state(self) -> tuple[str, int]:
-        path: str = getattr(self.directory.engine, "path", "")
-        return path, self.state.worker_number
+        engine = self.directory.engine
+        assert isinstance(engine, LmdbEngine), "a worker opens the state's files itself"
+        return engine.path, self.state.worker_number
 
 
 def _core_config(settings: MemberSettings) -> CoreConfig:
