@@ -19,8 +19,7 @@ from collections.abc import Callable, Sequence
 
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.directory import DataDirectory
-from faunadb.disk.lmdb_engine import LmdbEngine
-from faunadb.disk.lmdb_engine import is_failed_state_write
+from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
