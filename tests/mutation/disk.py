@@ -249,8 +249,8 @@ MUTATIONS = (
     Mutation(
         name="write does not verify its position",
         file="disk/lmdb_engine.py",
-        old="_put_verified(self._txn.cursor(), sorted(dict(stored).items()))",
-        new="self._txn.cursor().putmulti(stored)",
+        old="return _put_verified(cursor, pairs)",
+        new="return cursor.putmulti(pairs)[1]",
         test=f"{TESTS}/test_damaged_keys.py::test_damaged_key_never_misplaces_a_write[put]",
     ),
     Mutation(

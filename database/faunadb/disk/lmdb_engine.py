@@ -299,12 +299,26 @@ class LmdbWriter(LmdbReader):
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         stored = [(key, _pack_crc(crc32c(key + value)) + value) for key, value in pairs]
         try:
-            self._places += _put_verified(self._txn.cursor(), sorted(dict(stored).items()))
+            self._places += self._put_sorted(sorted(dict(stored).items()))
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
         self._byte_count += sum(map(len, chain.from_iterable(stored)))
+
+    def _put_sorted(self, pairs: list[tuple[bytes, bytes]]) -> int:
+        """Store pairs in key order, and return the number of places at which the tree changed.
+
+        Pairs after the last key are appended, which fills each page. Ordinary splits would make a
+        copy of a state up to twice as large as its `stored_bytes`, which predict its size.
+        """
+        cursor = self._txn.cursor()
+        if not pairs or cursor.set_range(pairs[0][0]):
+            return _put_verified(cursor, pairs)
+        is_last = self.first(pairs[0][0], _AFTER_ALL_KEYS) is None
+        if not is_last or cursor.putmulti(pairs, append=True) != (len(pairs), len(pairs)):
+            raise _misplaced(pairs[0][0])
+        return 1
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from faunadb.disk.live_state import LiveState
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import Engine
 from faunadb.disk.stream.blocks import Block, decode, encode
@@ -16,9 +17,10 @@ from faunadb.disk.stream.receiver import Received, Receiver
 from faunadb.disk.stream.sender import BlockRead, Sender, SenderLimits, StreamAborted, pair_bytes
 from faunadb.errors import Corrupt, Malformed
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.replicated.metadata import decode_metadata, metadata_pair
 from faunadb_sim.disk import SimDisk, SimEngines
-from support.disk.streams import History, pairs_of
+from support.disk.streams import History, pairs_of, snapshot_blocks, write_metadata
 
 LIMITS = SenderLimits(pairs_bytes=400, block_bytes=1200, backlog_bytes=4000)
 
@@ -137,6 +139,25 @@ def test_receiver_ends_with_the_senders_state(seeds: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_transfer_between_lmdb_files(seed: int, tmp_path: Path) -> None:
     Transfer(Random(seed), LmdbEngine(tmp_path, "source"), LmdbEngine(tmp_path, "target")).run()
+
+
+@pytest.mark.parametrize("value_bytes", [300, 700, 900, 1100, 1400, 1900, 2100])
+def test_received_file_has_the_size_that_the_sender_predicts(
+    value_bytes: int, tmp_path: Path
+) -> None:
+    """A member deletes its old state, or starts a compaction, because of this prediction."""
+    pairs = [(b"d%032d" % number, bytes(value_bytes)) for number in range(1000)]
+    source, target = LiveState(in_memory(), 1), LmdbEngine(tmp_path, "target")
+    with source.write() as writer:
+        writer.put_many(pairs)
+        write_metadata(writer, (1, 1))
+    receiver = Receiver(target)
+
+    for block in snapshot_blocks(source, SenderLimits().pairs_bytes):
+        receiver.add(block)
+
+    assert target.usage().used_bytes <= stored_bytes(pairs) * 1.1
+    target.close()
 
 
 def test_transfer_ends_under_writes_that_wait_only_when_it_is_behind() -> None:
