@@ -204,11 +204,11 @@ MUTATIONS = (
         fails_with="Corrupt",
     ),
     Mutation(
-        name="partly installed snapshot is accepted as the state",
+        name="state that ends before the log begins is used",
         file="disk/recovery.py",
         old="        if applied < _first_index(scan) - 1:",
         new="        if False:",
-        test=f"{FAIL_EVERY_OPERATION}[process-eio]",
+        test=f"{TESTS}/test_recovery.py::test_checkpoint_from_before_the_log_is_corruption",
     ),
     Mutation(
         name="corrupt value is returned from the state",

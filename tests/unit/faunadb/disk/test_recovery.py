@@ -220,6 +220,15 @@ def test_compacted_log_without_checkpoint_is_corruption(storage: Storage) -> Non
     assert "state-1" in storage.disk.list("")
 
 
+def test_checkpoint_from_before_the_log_is_corruption(storage: Storage) -> None:
+    """A file-by-file copy can have such a log. The entries in between would never be applied."""
+    storage.opened.checkpoints.run = lambda _work, _done: None
+    compact_log(storage)
+    crash(storage)
+
+    assert "checkpoint" == corruption_reason(storage)
+
+
 def test_state_is_kept_after_clean_shutdown_and_power_loss(storage: Storage) -> None:
     """The record of the clean shutdown is removed before the next write."""
     storage.append(4)
