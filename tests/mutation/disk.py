@@ -420,12 +420,12 @@ MUTATIONS = (
         fails_with="Failed",
     ),
     Mutation(
-        name="state in another format is rebuilt",
+        name="state in another format counts as damaged",
         file="disk/recovery.py",
         old="except UnsupportedFormat:",
         new="except LookupError:",
         test=f"{FORMATS}::test_member_refuses_a_file_in_another_format[state-later]",
-        fails_with="Failed",
+        fails_with="Corrupt",
     ),
     Mutation(
         name="search for valid frames after damage stops at the read-ahead limit",
