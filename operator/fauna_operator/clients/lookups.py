@@ -2,23 +2,19 @@
 
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import Refused, Stale
+from fauna_operator.model.objects import Object
 from fauna_operator.model.restores import TERMINAL_PHASES
 
 
-async def active_restores(
-    kube: KubernetesReader, namespace: str, backups: set[str]
-) -> dict[str, str]:
-    """Return the unfinished FaunaRestores that read any of `backups`, as restore -> backup name."""
+async def active_restores(kube: KubernetesReader, namespace: str) -> list[Object]:
+    """Return the unfinished FaunaRestores of a namespace."""
     try:
         items = await kube.find("FaunaRestore", namespace)
     except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
-        return {}
-    restores = {}
-    for item in items:
-        backup = item["spec"].get("source", {}).get("backupName", "")
-        if backup in backups and (item.get("status") or {}).get("phase") not in TERMINAL_PHASES:
-            restores[item["metadata"]["name"]] = backup
-    return restores
+        return []
+    return [
+        each for each in items if (each.get("status") or {}).get("phase") not in TERMINAL_PHASES
+    ]
 
 
 async def is_terminating(kube: KubernetesReader, namespace: str) -> bool:

@@ -17,7 +17,7 @@ class Observation(msgspec.Struct, frozen=True):
     orphaned_jobs: tuple[Job, ...] = ()
     active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted
     running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
-    restores: tuple[str, ...] = ()  # unfinished FaunaRestores that read this backup
+    restores: tuple[str, ...] = ()  # "Kind name" of the resources that are restoring this backup
     missing: str = ""  # a message if a Secret or PVC that the Jobs need is missing
     namespace_terminating: bool = False
 

@@ -137,10 +137,38 @@ async def _other_running_backups(kube: KubernetesReader, backup: Backup) -> tupl
 
 
 async def _restores_reading(kube: KubernetesReader, backup: Backup) -> tuple[str, ...]:
-    """Return the FaunaRestores that read this backup. Only deletions and claims need them."""
+    """Return "Kind name" of each reader of this backup. Only deletions and claims need them."""
     if backup.deleted is None and backup.claim is None:
         return ()
-    return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
+    readers = [
+        f"FaunaRestore {restore['metadata']['name']}"
+        for restore in await active_restores(kube, backup.namespace)
+        if restore["spec"].get("source", {}).get("backupName") == backup.name
+        or _has_backup_id((restore.get("status") or {}).get("source", {}), backup)
+    ]
+    if backup.deleted is not None:
+        clusters = await kube.find(names.KIND, backup.namespace)
+        readers += [
+            f"FaunaCluster {cluster['metadata']['name']}"
+            for cluster in clusters
+            if _may_bootstrap_from(cluster, backup)
+        ]
+    return tuple(sorted(readers))
+
+
+def _may_bootstrap_from(cluster: Object, backup: Backup) -> bool:
+    """Return whether a new cluster is restoring the backup, or has yet to select its source."""
+    status, bootstrap = cluster.get("status") or {}, cluster["spec"].get("bootstrap", {})
+    if status.get("bootstrapped") or "deletionTimestamp" in cluster["metadata"]:
+        return False
+    if source := status.get("bootstrapSource") or bootstrap.get("restore"):
+        return _has_backup_id(source, backup)
+    is_selecting = bootstrap.get("existingBackups") == "Restore" and not status.get("clusterID")
+    return is_selecting and cluster["metadata"]["name"] == backup.spec.cluster_ref.name
+
+
+def _has_backup_id(source: Object, backup: Backup) -> bool:
+    return source.get("backupID") == (backup.record.backup_id or backup.backup_id)
 
 
 async def _read_delete_job(kube: KubernetesReader, backup: Backup) -> Object | None:

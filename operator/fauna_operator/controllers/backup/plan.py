@@ -175,7 +175,7 @@ def delete_data(view: View) -> RuleResult:
         return None
     job = view.observed.delete_job
     if view.observed.restores:
-        return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
+        return _wait("InUse", f"{view.observed.restores[0]} is reading this backup")
     backup, cluster = view.backup, view.observed.cluster
     if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))

@@ -21,14 +21,15 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     unverified = [_summary(b) for b in runs if b.inherited and b.record.phase != COMPLETED]
     rejected = (backup for backup in unverified if backup.phase == FAILED)
     others = (*await _read_base_backups(kube, schedule), *rejected)
-    inactive = {backup.name for backup in (*backups, *others) if not backup.active}
-    restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
+    can_delete = any(not backup.active for backup in (*backups, *others))
+    restores = await active_restores(kube, schedule.namespace) if can_delete else []
+    in_use = frozenset(each["spec"].get("source", {}).get("backupName", "") for each in restores)
     name = schedule.spec.template.spec.cluster_ref.name
     cluster = await kube.get(names.KIND, schedule.namespace, name)
     hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
     times = tuple(backup.at for backup in unverified)
     cluster_id = ((cluster or {}).get("status") or {}).get("clusterID", "")
-    return Observation(backups, frozenset(restores.values()), others, hibernated, times, cluster_id)
+    return Observation(backups, in_use, others, hibernated, times, cluster_id)
 
 
 async def _read_base_backups(

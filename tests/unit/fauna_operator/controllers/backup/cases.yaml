@@ -115,7 +115,7 @@
   started_s: 5
   finished: true
   deleted_s: 1
-  observed: {restores: [back]}
+  observed: {restores: [FaunaRestore back]}
   blocked: InUse
 - name: deletion - released after the data is deleted
   started_s: 5

@@ -424,6 +424,38 @@ def test_data_deletion_waits_for_running_restore() -> None:
     assert {} == env.store
 
 
+@pytest.mark.parametrize(
+    "reader", ["selecting", "selected", "selected another", "explicit", "restore by name"]
+)
+def test_data_deletion_waits_for_a_restore_from_the_store(reader: str) -> None:
+    env = with_backup(new_environment())
+    run(env)
+    backup_id = env.objects["FaunaBackup", "one"]["status"]["backupID"]
+    source = {"clusterID": CLUSTER_ID, "backupID": backup_id, "index": 1, "time": ""}
+    item = env.objects["FaunaCluster", CLUSTER]
+    item["spec"]["bootstrap"], item["status"] = {"existingBackups": "Restore"}, {}
+    if reader != "selecting":
+        item["status"]["clusterID"] = "0b" * 16
+    if reader == "selected":
+        item["status"]["bootstrapSource"] = source
+    elif reader == "selected another":
+        item["status"]["bootstrapSource"] = {**source, "backupID": "another"}
+    elif reader == "explicit":
+        item["spec"]["bootstrap"]["restore"] = source
+    elif reader == "restore by name":
+        spec, status = {"source": {"external": {}}}, {"phase": "Restoring", "source": source}
+        env.put({"kind": "FaunaRestore", "metadata": {"name": "r"}, "spec": spec, "status": status})
+        item = env.objects["FaunaRestore", "r"]
+
+    env.remove("FaunaBackup", "one")
+    run(env)
+    assert ([] if reader == "selected another" else [PARTS + 1]) == list(env.store.values())
+
+    item["status"] |= {"bootstrapped": True, "phase": "Completed"}
+    run(env)
+    assert {} == env.store
+
+
 def events(env: BackupEnvironment) -> list[tuple[str, str]]:
     found = [item for (kind, _), item in env.objects.items() if kind == "Event"]
     return [(item["reason"], item["regarding"]["name"]) for item in found]
