@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
+from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import (
     MANIFEST,
@@ -135,7 +136,7 @@ def _fetch(objects: ObjectStore, folder: str, part: Part) -> memoryview:
         ) from None
 
 
-def find_damage(
+def _find_damage(
     objects: ObjectStore, key: str, bytes_max: int, check: Callable[[memoryview], object]
 ) -> str:
     """Return why an object is damaged, or "". Two reads must fail, since one may be cut short.
@@ -154,12 +155,23 @@ def find_damage(
     return why
 
 
+def segment_damage(objects: ObjectStore, segment: Segment) -> str:
+    """Return why a segment is damaged, or "". Raises `StoreFailed` or `Refused`."""
+    return _find_damage(objects, segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
+
+
+def find_damaged_part(objects: ObjectStore, manifest: Manifest) -> tuple[str, str] | None:
+    """Return the first damaged part's key and the reason. Raises `StoreFailed` or `Refused`."""
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    for part in manifest.parts:
+        key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
+        if why := _find_damage(objects, key, STORED_BYTES_MAX, check):
+            return key, why
+    return None
+
+
 def record_damaged_part(objects: ObjectStore, manifest: Manifest) -> None:
     """Record the part that made a read of a backup fail, if the store can be written."""
-    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     with suppress(OSError, Refused):
-        for part in manifest.parts:
-            key, check = f"{folder}/{part.name}", partial(check_part, part, location=folder)
-            if why := find_damage(objects, key, STORED_BYTES_MAX, check):
-                record_damage(objects, key, why)
-                return  # one record makes the backup unusable
+        if damage := find_damaged_part(objects, manifest):
+            record_damage(objects, *damage)  # one record makes the backup unusable

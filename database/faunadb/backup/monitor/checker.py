@@ -7,18 +7,17 @@ a restore would use. Between checks, the last window follows the segments that t
 import asyncio
 import time
 from collections.abc import Callable
-from functools import partial
 
 from msgspec.structs import replace
 
-from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, Segment, decode_segment, parse_listing
+from faunadb.backup.archive_format import Segment, parse_listing
 from faunadb.backup.archiver import ArchiveStatus
 from faunadb.backup.catalog import Catalog, catalog_of
 from faunadb.backup.encryption import Refused
 from faunadb.backup.manifest import DAMAGED, MIB
 from faunadb.backup.monitor.recovery import Recovery, assess, with_progress
 from faunadb.backup.object_store import ObjectMissing, ObjectStore, StoreFailed, record_damage
-from faunadb.backup.verify import find_damage
+from faunadb.backup.verify import segment_damage
 
 INTERVAL_S = 30.0
 REPAIR_INTERVAL_S = 5.0  # while the promised point is not recoverable
@@ -127,9 +126,8 @@ class StoreChecker:
 
     def _is_damaged(self, segment: Segment) -> bool:
         """Read a segment. Record its damage in the store, unless another key could read it."""
-        check = partial(decode_segment, segment)
         try:
-            why = find_damage(self._objects, segment.key, SEGMENT_BYTES_MAX, check)
+            why = segment_damage(self._objects, segment)
         except ObjectMissing:
             return False  # retention deleted it after the listing
         except Refused:

@@ -24,7 +24,7 @@ from functools import partial
 from typing import Any
 
 from faunadb.backup import manifest, replay, verify
-from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, TargetUnreachable, decode_segment
+from faunadb.backup.archive_format import TargetUnreachable
 from faunadb.backup.catalog import Catalog, read_catalog
 from faunadb.backup.create import (
     BackupContext,
@@ -308,8 +308,7 @@ def _stop_before_damage(context: BackupContext, point: RestorePoint) -> RestoreP
     """Read the segments up to the latest point, and end it before the first damaged one."""
     objects, index = Subfolder(context.objects, point.subfolder), point.manifest.index
     for segment in replay.make_plan(objects, point.manifest, point.target).path:
-        check = partial(decode_segment, segment)
-        if why := verify.find_damage(objects, segment.key, SEGMENT_BYTES_MAX, check):
+        if why := verify.segment_damage(objects, segment):
             with suppress(OSError):  # a restore may have read-only access
                 record_damage(objects, segment.key, why)
             warnings = (*point.warnings, f"the restore stops before a damaged segment: {why}")

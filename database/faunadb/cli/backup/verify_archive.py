@@ -8,20 +8,16 @@ Note: entries after the newest backup are replayed, but there is no hash to comp
 """
 
 import tempfile
-from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from faunadb.backup import replay
-from faunadb.backup.archive_format import SEGMENT_BYTES_MAX, decode_segment
 from faunadb.backup.catalog import Backup, Catalog, read_catalog
 from faunadb.backup.create import BackupContext
-from faunadb.backup.manifest import STORED_BYTES_MAX, Manifest, backup_folder
+from faunadb.backup.manifest import Manifest
 from faunadb.backup.object_store import record_damage
-from faunadb.backup.parts import check_part
 from faunadb.backup.restore import load_backup
-from faunadb.backup.verify import base_pairs, find_damage, find_manifest
+from faunadb.backup.verify import base_pairs, find_damaged_part, find_manifest, segment_damage
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
@@ -135,7 +131,8 @@ class _Verification:
         target = replay.Target(index=end.index if end else last)
         plan = replay.make_plan(self._objects, start, target)
         for segment in plan.path:
-            self._check_object(segment.key, SEGMENT_BYTES_MAX, partial(decode_segment, segment))
+            if why := segment_damage(self._objects, segment):
+                self._record(segment.key, why)
         replay.apply(plan, self._objects, engine, self._progress)
         if end is None or not plan.path:
             return
@@ -149,14 +146,8 @@ class _Verification:
     def _check_parts(self, listed: Manifest) -> None:
         # Without a key, the catalog lists a summary, and this read fails with the key's ID.
         manifest = find_manifest(self._objects, listed.cluster_id, listed.backup_id) or listed
-        folder = backup_folder(manifest.cluster_id, manifest.backup_id)
-        for part in manifest.parts:
-            check = partial(check_part, part, location=folder)
-            self._check_object(f"{folder}/{part.name}", STORED_BYTES_MAX, check)
-
-    def _check_object(self, key: str, bytes_max: int, check: Callable[[memoryview], Any]) -> None:
-        if why := find_damage(self._objects, key, bytes_max, check):
-            self._record(key, why)
+        if damage := find_damaged_part(self._objects, manifest):
+            self._record(*damage)
 
     def _record(self, key: str, why: str) -> None:
         if key in self._recorded:
