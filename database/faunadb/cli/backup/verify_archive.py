@@ -130,10 +130,13 @@ class _Verification:
     def _replay(self, engine: Engine, start: Manifest, end: Manifest | None, last: int) -> None:
         target = replay.Target(index=end.index if end else last)
         plan = replay.make_plan(self._objects, start, target)
-        for segment in plan.path:
-            if why := segment_damage(self._objects, segment):
-                self._record(segment.key, why)
-        replay.apply(plan, self._objects, engine, self._progress)
+        try:
+            replay.apply(plan, self._objects, engine, self._progress)
+        except Corrupt:
+            for segment in plan.path:
+                if why := segment_damage(self._objects, segment):
+                    self._record(segment.key, why)
+            raise
         if end is None or not plan.path:
             return
         with engine.read() as reader:
