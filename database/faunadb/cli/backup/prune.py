@@ -10,11 +10,12 @@ Note: the store does not show whether a cluster exists, only whether it has writ
 
 import re
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any
 
-from faunadb.backup.catalog import Timeline, read_catalog
+from faunadb.backup.catalog import Timeline, catalog_of
 from faunadb.backup.manifest import MANIFEST, backup_folder
-from faunadb.backup.object_store import ObjectStore, Subfolder
+from faunadb.backup.object_store import ObjectStore, StoredObject, Subfolder
 from faunadb.backup.replay import format_time
 
 CLUSTER_FOLDER = re.compile(r"(?:(copy-[0-9a-f]{8})/)?([0-9a-f]{32})")
@@ -28,10 +29,10 @@ class PruneRefused(Exception):
         self.reason, self.detail = reason, detail
 
 
-def folder_sizes(objects: ObjectStore) -> dict[str, int]:
+def folder_sizes(listed: Iterable[StoredObject]) -> dict[str, int]:
     """Return the stored bytes in each cluster's folder, including those of unusable backups."""
     sizes = Counter[str]()
-    for stored in objects.list(""):
+    for stored in listed:
         if (found := CLUSTER_FOLDER.match(stored.key)) and stored.key.startswith(f"{found[0]}/"):
             sizes[found[0]] += stored.size_bytes
     return dict(sizes)
@@ -46,10 +47,10 @@ def prune(
     """
     subfolder, _, cluster_id = folder.rpartition("/")
     objects = Subfolder(store, subfolder)
-    sizes = {stored.key: stored.size_bytes for stored in objects.list(cluster_id)}
+    sizes = dict(objects.list(cluster_id))
     if not sizes:
         raise PruneRefused("no_match", f"the store has no data of {folder}; list its backups")
-    timelines = read_catalog(objects, cluster_id).timelines
+    timelines = catalog_of(objects, sizes.items()).timelines
     active_us = max(map(_last_active_us, timelines), default=0)
     if active_us > active_after_us:
         raise PruneRefused(

@@ -25,7 +25,7 @@ from typing import Any
 
 from faunadb.backup import manifest, replay, verify
 from faunadb.backup.archive_format import TargetUnreachable
-from faunadb.backup.catalog import Catalog, read_catalog
+from faunadb.backup.catalog import Catalog, catalog_of, read_catalog
 from faunadb.backup.create import (
     BackupContext,
     BackupOptions,
@@ -135,8 +135,9 @@ def run_list_backups(options: dict[str, Any]) -> None:
     """Run `faunadb list-backups` and exit."""
 
     def work(context: BackupContext) -> dict[str, Any]:
-        objects = context.objects
-        return catalog_json(read_catalog(objects), folder_sizes(objects), options["cluster"])
+        listed = list(context.objects.list(""))
+        catalog = catalog_of(context.objects, listed)
+        return catalog_json(catalog, folder_sizes(listed), options["cluster"])
 
     def print_tables(listing: dict[str, Any]) -> None:
         sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))

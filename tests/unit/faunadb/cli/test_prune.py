@@ -42,16 +42,16 @@ def test_only_the_listed_folder_is_deleted_and_only_if_confirmed(
     tmp_path: Path, folder: str
 ) -> None:
     store = Store(tmp_path)
-    sizes = folder_sizes(store)
+    sizes = folder_sizes(store.list(""))
     listed = catalog_json(read_catalog(store), sizes, "orders")["clusters"]
     assert dict.fromkeys(FOLDERS, 2) == {each["folder"]: each["backups"] for each in listed}
 
     found = prune(store, folder, active_after_us=minute(9), dry_run=True)
-    assert sizes == folder_sizes(store)
+    assert sizes == folder_sizes(store.list(""))
     prune(store, folder, active_after_us=minute(9), dry_run=False)
 
     assert sizes.pop(folder) == found["stored_bytes"]
-    assert sizes == folder_sizes(store)
+    assert sizes == folder_sizes(store.list(""))
 
 
 def test_cluster_that_has_archived_recently_is_refused(tmp_path: Path) -> None:
@@ -76,10 +76,10 @@ def test_interruption_leaves_no_manifest_without_its_parts(tmp_path: Path) -> No
 
 def test_archive_retention_leaves_other_clusters_alone(tmp_path: Path) -> None:
     store = Store(tmp_path)
-    before = folder_sizes(store)
+    before = folder_sizes(store.list(""))
 
     trim(store, CLUSTER_ID)
 
     assert [CLUSTER_ID] == [
-        name for name, size in folder_sizes(store).items() if size != before[name]
+        name for name, size in folder_sizes(store.list("")).items() if size != before[name]
     ]
