@@ -90,7 +90,7 @@ def _without_backup(catalog: Catalog, incarnation: int) -> tuple[Reason, str]:
     for each in reversed(catalog.unusable):
         if not each.is_incomplete:
             return "BackupDamaged", f"{missing}: backup {each.backup_id} is {each.problem}"
-    return "NoBackup", f"{missing}; take a backup"
+    return "NoBackup", missing
 
 
 def _newest_backup_fault(catalog: Catalog, timeline: Timeline) -> tuple[Reason, str]:
@@ -99,7 +99,7 @@ def _newest_backup_fault(catalog: Catalog, timeline: Timeline) -> tuple[Reason, 
     for each in catalog.unusable:
         if each.created_us > usable_us:
             problem = f"backup {each.backup_id} is {each.problem}"
-            return "BackupDamaged", f"{problem}; only older backups are usable, so take a backup"
+            return "BackupDamaged", f"{problem}; only older backups are usable"
     return "", ""
 
 
@@ -107,8 +107,8 @@ def _archive_fault(timeline: Timeline, archived_index: int) -> tuple[Reason, str
     """Return why no backup reaches the end of the archive, or empty strings if one does."""
     best = max(timeline.backups, key=lambda each: (each.last_index, each.manifest.index))
     if best.is_cut_by_damage or best.refusal:
-        return "ArchiveDamaged", f"{best.refusal or best.limit}; take a backup"
+        return "ArchiveDamaged", best.refusal or best.limit
     if best.limit or best.last_index < archived_index:
         missing = f"the entries after {best.last_index} are missing in the archive"
-        return "ArchiveGap", f"{best.limit or missing}; take a backup"
+        return "ArchiveGap", best.limit or missing
     return "", ""

@@ -135,7 +135,7 @@ def _recoverable(observed: Observation, recovery: Recovery, now: float) -> Condi
         return "True", "Archiving", "the store holds a backup and the log up to the last minute"
     if not recovery.reason:
         return "True", "BackupAvailable", "the store holds the newest backup"
-    message = truncated(recovery.message.removesuffix("; take a backup"), CAUSE_BYTES_MAX)
+    message = truncated(recovery.message, CAUSE_BYTES_MAX)
     if recovery.needs_backup:
         message += f"; {obstacle(observed, now) or 'the operator is taking a backup'}"
     return "False", recovery.reason, message
