@@ -25,6 +25,11 @@ from support.k8s.fake_jobs import (
 POD = "Pod", f"{CLUSTER}-archive-5d8f-x7k2p"
 
 
+async def no_report(_ip: str) -> ArchiverReport:
+    """Fail like an archiver that cannot be reached."""
+    raise Unreachable("connection refused")
+
+
 def with_ca(env: BackupEnvironment) -> BackupEnvironment:
     """Add the cluster's CA, and remove the placeholder backup certificate."""
     pair = pki.create_ca(CLUSTER, env.now)

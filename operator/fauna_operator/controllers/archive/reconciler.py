@@ -19,10 +19,9 @@ from fauna_operator.controllers.archive.status import (
     is_routine,
     updated_status,
 )
-from fauna_operator.errors import Refused, Unreachable
+from fauna_operator.errors import Refused
 from fauna_operator.model import Create, Delete, Desired, names
 from fauna_operator.model.actions import Event
-from fauna_operator.model.backups import ArchiverReport
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.objects import Key, Object
@@ -42,10 +41,6 @@ SETTLING_POLL_S, SETTLING_S = 2.0, 120.0  # just after the cluster has stopped b
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
 
 
-async def _no_report(_ip: str) -> ArchiverReport:
-    raise Unreachable("the operator has no client for the archiver")
-
-
 class ArchiveReconciler(Reconciler):
     """Reconciles the backup-related objects of one FaunaCluster.
 
@@ -60,7 +55,7 @@ class ArchiveReconciler(Reconciler):
         clock: Callable[[], float] = time.time,
         changes: ChangeTracker | None = None,
         *,
-        read_report: ReadReport = _no_report,
+        read_report: ReadReport,
         metrics: Metrics | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:

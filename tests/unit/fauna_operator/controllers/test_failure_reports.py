@@ -20,6 +20,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.reconciler import Reconciler
 from support.k8s import fake_cluster, fake_jobs, fake_restore
+from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment
 
 DENIAL = 'admission webhook "policy" denied the request'  # it does not name the object
@@ -166,7 +167,7 @@ def test_refused_job_stalls_its_restore(job: str, monkeypatch: pytest.MonkeyPatc
 
 def test_backup_conditions_are_removed_with_the_backup_settings() -> None:
     env = fake_jobs.new_environment()
-    reconciler = ArchiveReconciler(env, (NAMESPACE, NAME), lambda: env.now)
+    reconciler = ArchiveReconciler(env, (NAMESPACE, NAME), lambda: env.now, read_report=no_report)
     env.objects[names.KIND, NAME]["spec"]["backup"]["archive"] = {"enabled": True}
     run(1, reconciler)
     assert find_condition(env.objects[names.KIND, NAME]["status"], "ArchiveHealthy")

@@ -37,6 +37,7 @@ from fauna_operator.model.objects import Manifest
 from fauna_operator.runtime.guard import CLUSTER_SCOPED_READS, NamespaceGuard
 from fauna_operator.runtime.reconciler import Reconciler
 from support.k8s import fake_restore
+from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import NAME, NAMESPACE
 from support.k8s.fake_restore import RestoreEnvironment
 
@@ -141,7 +142,7 @@ def reconcilers(kube: Any, env: RestoreEnvironment) -> dict[str, Reconciler]:
     key = NAMESPACE, NAME
     return {
         "FaunaCluster": ClusterReconciler(kube, env, key),
-        "Archive": ArchiveReconciler(kube, key),
+        "Archive": ArchiveReconciler(kube, key, read_report=no_report),
         "FaunaBackup": BackupReconciler(kube, ClusterLocks(), key),
         "FaunaDatabase": DatabaseReconciler(kube, database, key),
         "FaunaRestore": RestoreReconciler(kube, key, lambda *_: None),

@@ -29,6 +29,7 @@ from fauna_operator.runtime.reconciler import Reconciler
 from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.k8s import fake_cluster, fake_jobs, fake_restore
 from support.k8s.api_faults import FaultyApiServer
+from support.k8s.fake_archiver import no_report
 
 KEY = ("default", "orders")
 OURS = {names.CLUSTER: "orders", names.MANAGED_BY: names.OPERATOR}
@@ -195,7 +196,7 @@ def test_archive_controller_reports_a_name_conflict(kind: str, name: str, report
     stranger(env, "Secret", "orders-ca", OURS, data=ca_data(env.now))
     before = stranger(env, kind, name, {names.COMPONENT: "archive"})
 
-    run(env, ArchiveReconciler(env, KEY, lambda: env.now), 3)
+    run(env, ArchiveReconciler(env, KEY, lambda: env.now, read_report=no_report), 3)
 
     assert "NameConflict" == condition(env, names.KIND, "orders", reported_in)["reason"]
     assert before == env.objects[kind, name]
@@ -322,7 +323,11 @@ def test_forbidden_store_gets_no_backup_and_no_archiver() -> None:
     stranger(env, "Secret", "orders-ca", OURS, data=ca_data(env.now))
     env.put(fake_jobs.backup())
 
-    run(env, ArchiveReconciler(env, KEY, lambda: env.now, policy=RESTRICTED), 3)
+    run(
+        env,
+        ArchiveReconciler(env, KEY, lambda: env.now, policy=RESTRICTED, read_report=no_report),
+        3,
+    )
     run_backup(env, policy=RESTRICTED)
 
     assert "NotAllowed" == condition(env, "FaunaBackup", "one")["reason"]
@@ -400,7 +405,9 @@ def test_backup_and_archiver_run_the_default_image_of_the_policy() -> None:
     stranger(env, "Secret", "orders-ca", OURS, data=ca_data(env.now))
     env.put(fake_jobs.backup())
 
-    run(env, ArchiveReconciler(env, KEY, lambda: env.now, policy=MIRRORED), 3)
+    run(
+        env, ArchiveReconciler(env, KEY, lambda: env.now, policy=MIRRORED, read_report=no_report), 3
+    )
     run_backup(env, policy=MIRRORED)
 
     assert {MIRRORED.member_image} == images(env, "Deployment")

@@ -17,6 +17,7 @@ from fauna_operator.manager.event_handler import ALL_CLUSTERS, EventHandler
 from fauna_operator.model import MemberResponse, names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, LIST_AGE_S_MAX, ChangeTracker
 from fauna_operator.runtime.workqueue import WorkQueue
+from support.k8s.fake_archiver import no_report
 from support.k8s.fake_cluster import (
     NAME,
     NAMESPACE,
@@ -284,7 +285,7 @@ def test_cache_is_bypassed_when_relist_is_overdue(
 def test_archive_reconciler_reads_only_after_a_change(
     env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    reconciler, found = ArchiveReconciler(env, KEY, clock, changes), []
+    reconciler, found = ArchiveReconciler(env, KEY, clock, changes, read_report=no_report), []
     for record in (False, False, True, False):
         if record:
             changes.record(("Secret", NAMESPACE, "orders-ca"), "2", KEY)

@@ -13,7 +13,7 @@ from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.policy import DEFAULT_POLICY
-from support.k8s.fake_archiver import with_ca
+from support.k8s.fake_archiver import no_report, with_ca
 from support.k8s.fake_jobs import (
     CLUSTER,
     CLUSTER_ID,
@@ -28,7 +28,11 @@ DAY = 86_400.0
 
 
 def reconcile(env: BackupEnvironment) -> None:
-    asyncio.run(ArchiveReconciler(env, (NAMESPACE, CLUSTER), lambda: env.now).reconcile())
+    asyncio.run(
+        ArchiveReconciler(
+            env, (NAMESPACE, CLUSTER), lambda: env.now, read_report=no_report
+        ).reconcile()
+    )
 
 
 def backup_certificate(env: BackupEnvironment) -> x509.Certificate:

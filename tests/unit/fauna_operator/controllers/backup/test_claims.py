@@ -20,6 +20,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.runtime.metrics import Metrics
+from support.k8s.fake_archiver import no_report
 from support.k8s.fake_jobs import (
     CLUSTER,
     CLUSTER_ID,
@@ -144,7 +145,11 @@ def test_forged_claim_is_not_restored_reported_or_deleted(
         status = restore_plan.plan(request, observed, env.now, DEFAULT_POLICY).status
         assert status is not None
         assert status.source is None
-        asyncio.run(ArchiveReconciler(env, (NAMESPACE, CLUSTER), lambda: env.now).reconcile())
+        asyncio.run(
+            ArchiveReconciler(
+                env, (NAMESPACE, CLUSTER), lambda: env.now, read_report=no_report
+            ).reconcile()
+        )
         health = find_condition(env.objects[names.KIND, CLUSTER]["status"], "BackupHealthy")
         assert health["message"].startswith("FaunaBackup kept is complete and verified")
         metrics = Metrics()
