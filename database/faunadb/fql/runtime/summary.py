@@ -7,7 +7,7 @@ Note: callers without a privileged built-in role must not see the source code or
 stored functions. Pass `include_stored=False` for them.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.state import LogLine
@@ -20,13 +20,13 @@ from faunadb.fql.syntax.error_summary import (
     render_diagnostic,
     summary,
 )
+from faunadb.model.field_types import CheckTime
 from faunadb.model.schema import Schema
 from faunadb.model.values import replace_surrogates
 
 QUERY = "*query*"
 DECODED = "*decoded_set*"
 """The source name of code decoded from a cursor. Its original query text is not available."""
-CheckTime = Callable[[], None] | None  # See `Budget.check_time`.
 
 
 def summarize_error(
@@ -35,7 +35,7 @@ def summarize_error(
     schema: Schema,
     *,
     include_stored: bool = True,
-    check_time: CheckTime = None,
+    check_time: CheckTime | None = None,
 ) -> str:
     """Return the summary of a failed query: the error, its stack trace and the log.
 
@@ -66,7 +66,7 @@ def summarize_log(
     schema: Schema,
     *,
     include_stored: bool = True,
-    check_time: CheckTime = None,
+    check_time: CheckTime | None = None,
 ) -> str:
     """Format the log of the query `text`. `include_stored` adds the lines of stored code."""
     if not log:
@@ -86,7 +86,7 @@ def summarize_log(
     return replace_surrogates("\n\n".join(entries))
 
 
-def _source(name: str, text: str, schema: Schema, check_time: CheckTime) -> SourceText:
+def _source(name: str, text: str, schema: Schema, check_time: CheckTime | None) -> SourceText:
     """Return the source called `name`. Role predicates have no text, so they are never shown."""
     if name == QUERY:
         return SourceText(text, QUERY, check_time)
