@@ -644,7 +644,9 @@ spec:
                     until:
                       description: >-
                         A time at which the cluster no longer accepted writes. In a dry run, the
-                        time of the dry run.
+                        time of the dry run. It comes from the operator's clock. If cluster time was
+                        ahead, as it is by about a minute after an earlier restore, a lost write can
+                        have a later transaction time.
                       type: string
                       format: date-time
                 observedGeneration:

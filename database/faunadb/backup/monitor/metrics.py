@@ -61,7 +61,7 @@ def _recovery_metrics(recovery: Recovery) -> Iterator[Metric]:
 def _archiving_metrics(status: ArchiveStatus) -> Iterator[Metric]:
     yield _gauge(
         "lag_seconds",
-        "Age of the oldest commit that is not archived, or the time since a member last responded.",
+        "Age of the oldest commit that is not archived, or the time since the leader responded.",
         status.lag_s,
     )
     yield _gauge("gaps", "Recorded gaps in the current incarnation's archive.", len(status.gaps))
