@@ -40,7 +40,7 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.lmdb_pages import PageScan
+from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan
 from faunadb.disk.ports import DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
@@ -89,6 +89,7 @@ class LmdbEngine:
                 writemap=False,
                 readahead=False,  # the state may be larger than memory
                 meminit=True,  # do not leak uninitialized memory to disk
+                lib_version=LMDB_MAJOR_VERSION,
                 mode=0o700,  # of a new directory; the files are created without the execute bit
             )
         except _CORRUPTION_ERRORS as error:

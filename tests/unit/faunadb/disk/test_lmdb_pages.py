@@ -1,6 +1,8 @@
 """Tests of the scan that reads LMDB's pages from the file, against LMDB's own cursor."""
 
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from itertools import islice
@@ -90,3 +92,15 @@ def test_scan_drops_only_the_pages_that_were_not_in_memory(
     pages = engine.usage().used_bytes // PAGE_BYTES - META_PAGES
     assert (0 if is_cached else pages) == len(set(dropped))
     assert not any(offset % PAGE_BYTES for offset in dropped)
+
+
+def test_new_state_has_the_scanned_format_whatever_the_bindings_default(tmp_path: Path) -> None:
+    script = (
+        "import pathlib, sys; from faunadb.disk.lmdb_engine import LmdbEngine;"
+        "print(LmdbEngine(pathlib.Path(sys.argv[1]), 'state')._env.lib_version()[:2])"
+    )
+    environment = os.environ | {"LMDB_DEFAULT_LIB_VERSION": "1"}
+
+    output = subprocess.check_output([sys.executable, "-c", script, tmp_path], env=environment)
+
+    assert b"(0, 9)\n" == output
