@@ -589,7 +589,9 @@ spec:
                   type: integer
                   format: int64
                 warnings:
-                  description: Reasons that the selected point may not be the intended one.
+                  description: >-
+                    Reasons that the selected point may not be the intended one. A quorum recovery
+                    names each member whose newer log it gives up because its state is damaged.
                   type: array
                   items:
                     type: string

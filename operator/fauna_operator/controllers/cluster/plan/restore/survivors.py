@@ -1,9 +1,10 @@
 """Selection of the surviving member from which a cluster recovers after losing quorum.
 
-The survivor is the member with the most up-to-date log. It is selected before any member is
-stopped, because a stopped member cannot be queried. If a leader appears before the commit point
-(see `recovery.py`), the recovery fails and the cluster continues unchanged. Afterwards, the new
-incarnation rejects members of the old one (safety rule 25 in docs/internals/safety.md).
+The survivor is the member with the newest log among those that have a state. It is selected
+before any member is stopped, because a stopped member cannot be queried. If a leader appears before
+the commit point (see `recovery.py`), the recovery fails and the cluster continues unchanged.
+Afterwards, the new incarnation rejects members of the old one (safety rule 25 in
+docs/internals/safety.md).
 
 Note: unreachable does not mean stopped. A member that does not respond to the operator may still be
 serving clients.
@@ -97,7 +98,7 @@ def _fence_others(view: View, request: RestoreRequest, response: MemberResponse)
 
 def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     """Record the survivor and the expected data loss in the status before stopping any member."""
-    loss = DataLoss.between(response.txn_ts, view.now)
+    loss, warnings = DataLoss.between(response.txn_ts, view.now), _newer_logs(view, response)
     fields = {
         "survivor": view.desired.member(response.member_id),
         "member": response.member_id,
@@ -108,12 +109,24 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
         "min_timestamp_micros": min_timestamp(view),
         "restored_index": response.last,
         "possible_data_loss": loss,
+        "warnings": warnings,
     }
     if request.spec.dry_run:
         source = f"member {response.member_id} at log index {response.last}"
-        message = f"would recover from {source}; {loss} would be lost"
+        message = "; ".join((f"would recover from {source}", f"{loss} would be lost", *warnings))
         return report(view, request, phase="Completed", message=message, **fields)
     return report(view, request, phase=FENCING, message="stopping the other members", **fields)
+
+
+def _newer_logs(view: View, survivor: MemberResponse) -> tuple[str, ...]:
+    """Return a warning for each member that was passed over only because it has no state."""
+    return tuple(
+        f"member {other.member_id} has a damaged state and a newer log than the survivor (last "
+        f"term/index {other.last_term}/{other.last} versus {survivor.last_term}/{survivor.last}), "
+        "and the recovery gives up the entries that only it has"
+        for _, other in sorted(view.observed.responses.items())
+        if not other.has_state and _log_position(other) > _log_position(survivor)
+    )
 
 
 def select_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:

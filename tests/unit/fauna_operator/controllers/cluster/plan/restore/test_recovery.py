@@ -27,7 +27,7 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
     Watermark,
 )
-from fauna_operator.model.restores import Confirm
+from fauna_operator.model.restores import Confirm, DataLoss
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 
@@ -183,20 +183,27 @@ def test_restarted_operator_uses_leaderless_time_reported_by_members(
     assert proceeds == line.startswith("report back Fencing")
 
 
-def test_recovery_passes_over_a_member_without_state_and_reports_its_entries() -> None:
+@pytest.mark.parametrize(
+    ("last", "term", "is_newer"), [(12, 3, True), (5, 4, True), (9, 3, False), (12, 2, False)]
+)
+def test_recovery_passes_over_a_member_without_state_and_reports_its_entries(
+    last: int, term: int, is_newer: bool
+) -> None:
     found = view(
-        response(1, 9),
-        response(2, 12, serving="no_state"),
+        response(1, 9, 3, txn_ts=60_000_000),
+        response(2, last, term, serving="no_state"),
         restore=request(AUTO),
         pods=(pod(1), pod(2)),
         pvcs=(pvc(1), pvc(2)),
-        watermarks={2: Watermark(12, 0, NOW)},
     )
 
     (action,) = recover(found).actions
 
     assert isinstance(action, UpdateRestoreStatus)
-    assert (1, 10) == (action.status.member, action.status.lost_from_index)
+    assert 1 == action.status.member
+    assert DataLoss.between(60_000_000, NOW) == action.status.possible_data_loss
+    assert is_newer == (f"{term}/{last} versus 3/9" in "".join(action.status.warnings))
+    assert is_newer == len(action.status.warnings)
 
 
 def test_recovery_waits_while_member_follows_unreachable_leader() -> None:
