@@ -41,7 +41,8 @@ class MemberContext:
     def disk(self) -> DiskReport:
         files, running = self.opener.files, self.running
         free_bytes = files.free_bytes()
-        admission = running.snapshots.policy.admission if running else None
+        policy = running.snapshots.policy if running else None
+        admission = policy.admission if policy else None
         available_data_bytes = admission.available if admission else data_limit_bytes(free_bytes)
         return DiskReport(
             free_bytes=free_bytes,
@@ -50,6 +51,7 @@ class MemberContext:
             total_bytes=files.total_bytes(),
             available_bytes=volume_bytes(available_data_bytes),
             writes=running.node.member.disk_admission.local_level().label if running else "all",
+            snapshot_lacking_bytes=policy.replacement.lacking_bytes if policy else 0,
         )
 
     def checkpoint(self) -> EntryId | None:

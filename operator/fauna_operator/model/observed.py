@@ -178,6 +178,7 @@ class Disk(msgspec.Struct, frozen=True):
     total_bytes: int = 0  # 0 if unknown
     available_bytes: int = 0  # what may still be used before the member refuses ordinary writes
     writes: str = "all"  # the writes that it has space for: "all", "deletes_only" or "none"
+    snapshot_lacking_bytes: int = 0  # the missing space, if it keeps refusing snapshots
 
 
 class MemberResponse(msgspec.Struct, frozen=True):

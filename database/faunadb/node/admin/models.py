@@ -83,6 +83,7 @@ class DiskReport(msgspec.Struct, frozen=True):
     total_bytes: int
     available_bytes: int  # how much more may be used before ordinary writes are refused
     writes: Writes  # the writes that this member has space for
+    snapshot_lacking_bytes: int = 0  # the missing space, if snapshots keep being refused
 
 
 class ClockReport(msgspec.Struct, frozen=True):

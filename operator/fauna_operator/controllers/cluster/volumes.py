@@ -36,7 +36,7 @@ def volume_state(observed: Observed, member_id: int) -> str:
         return ""
     if response is None or not response.disk.total_bytes:
         return previous
-    if response.disk.writes != "all":
+    if response.disk.writes != "all" or response.disk.snapshot_lacking_bytes:
         return FULL
     share = RECOVERED_SHARE if previous in (NEARLY_FULL, FULL) else NEARLY_FULL_SHARE
     is_low = response.disk.available_bytes < share * _usable_bytes(observed, pvc)
@@ -116,6 +116,12 @@ def pending_replacements(desired: Desired, observed: Observed) -> dict[int, str]
     return {member_id: reasons[member_id] for member_id in member_ids if member_id in reasons}
 
 
+def members_refusing_snapshots(observed: Observed) -> list[int]:
+    """Return the IDs of the members that cannot catch up until they have more space."""
+    responses = observed.responses
+    return sorted(key for key in responses if responses[key].disk.snapshot_lacking_bytes)
+
+
 def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | None:
     """Return a reason and a message that name the full and nearly full PVCs, or None."""
     states = {pvc.name: volume_state(observed, pvc.member_id) for pvc in in_use(desired, observed)}
@@ -126,6 +132,8 @@ def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | No
     ]
     if not parts:
         return None
+    if refusing := members_refusing_snapshots(observed):
+        parts.append(f"members {refusing} have no space for the snapshot that they need")
     reason = "VolumeFull" if FULL in states.values() else "VolumeNearlyFull"
     return reason, "; ".join([*parts, _remedy(desired, observed)])
 

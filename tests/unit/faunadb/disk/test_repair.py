@@ -14,6 +14,7 @@ from faunadb.errors import Corrupt
 from faunadb.server.storage.state_replacement import (
     OFFER_LIFETIME_S,
     REFUSED_S_MIN,
+    REPORTED_AFTER_S,
     StateReplacement,
 )
 from faunadb_sim.disk import SimDisk
@@ -209,6 +210,19 @@ def test_discard_is_wanted_only_while_it_would_make_a_refused_snapshot_fit() -> 
     offers.now_s += OFFER_LIFETIME_S
     offers.replacement.tick()
     assert not offers.replacement.wants_discard
+
+
+@pytest.mark.parametrize("lacking_bytes", [1, 2**30])
+def test_snapshot_that_keeps_being_refused_is_reported(lacking_bytes: int) -> None:
+    storage = member(FOLLOWER)
+    offers = Offers(storage.opened, storage.disk, lacking_bytes)
+    offers.refuse(REPORTED_AFTER_S)
+    assert 0 == offers.replacement.lacking_bytes
+    offers.refuse(1)
+    assert lacking_bytes == offers.replacement.lacking_bytes
+    offers.now_s += OFFER_LIFETIME_S
+    offers.replacement.tick()
+    assert 0 == offers.replacement.lacking_bytes
 
 
 def test_log_does_not_take_the_space_that_a_missing_state_needs() -> None:

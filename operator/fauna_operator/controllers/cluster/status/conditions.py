@@ -12,6 +12,7 @@ from fauna_operator.controllers.cluster.status.operation import current_operatio
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import (
     emptied_members,
+    members_refusing_snapshots,
     space_shortage,
     volumes_ready,
 )
@@ -392,6 +393,8 @@ def _degraded(desired: Desired, observed: Observed, blocked: Iterable[Blocked]) 
         formed = observed.status_identity is not None and observed.status_identity.bootstrapped
         return ("Unknown" if formed else "False"), "NoLeader", "the Raft configuration is unknown"
     shortage = space_shortage(desired, observed)
+    if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
+        return "True", *shortage
     otherwise = ("True", *shortage) if shortage else ("False", "FullRedundancy", "")
     return _redundancy_shortfall(desired, observed) or otherwise
 

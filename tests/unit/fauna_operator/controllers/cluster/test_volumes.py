@@ -75,6 +75,17 @@ def test_nearly_full_volume_is_named_while_the_cluster_stays_ready() -> None:
     assert ["1Gi"] * 3 == cluster.sizes()
 
 
+def test_member_without_space_for_a_snapshot_is_named() -> None:
+    cluster = Cluster()
+
+    cluster.env.disk_reports[2] = Disk(1000 * MIB, 900 * MIB, snapshot_lacking_bytes=MIB)
+    cluster.converge()
+
+    assert ("False", "VolumeFull") == conditions(cluster.env)["VolumesReady"]
+    assert "members [2] have no space for the snapshot" in cluster.message("Degraded")
+    assert ["VolumeFull"] == cluster.events()
+
+
 def test_refused_writes_are_reported_until_space_returns() -> None:
     cluster = Cluster()
     cluster.report(1, available_mib=0)
