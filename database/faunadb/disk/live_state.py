@@ -16,6 +16,8 @@ from faunadb.store.keyspace.ports import Reader, Writer
 class Listener(Protocol):
     """A copy in progress that needs the changes of a state. Implemented by `Sender`."""
 
+    memory_bytes: int
+
     def record(self, changes: Iterable[tuple[bytes, bytes | None]]) -> None: ...
 
     def abort(self, reason: str) -> None: ...

@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from faunadb.cache import CACHES, MEMO
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngine, is_failed_state_write
+from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.errors import Corrupt
 from faunadb.fql.executor.cursors import KEY_BYTES
@@ -150,6 +151,7 @@ class RunningMember:
             act=self._act,
             on_fatal=self.fatal,
             log_memory_bytes=self.memory_plan.log_memory_bytes,
+            sender_limits=SenderLimits(memory_bytes=self.memory_plan.snapshot_keys_bytes),
         )
 
     def _create_retention(self, core: Core) -> LogRetention:

@@ -8,7 +8,8 @@ Invariants:
 - A key that the blocks have passed either has its current value in the receiver's state, or is in
   `_changed`, or is in a block that is on its way.
 - The keys of a block are kept until the receiver has made it durable, so that `resume` can
-  restore the first invariant for any block that the receiver may return to.
+  restore the first invariant for any block that the receiver may return to. If memory is short,
+  the oldest blocks are forgotten earlier, and a receiver that returns to one starts again.
 """
 
 from collections import deque
@@ -43,7 +44,7 @@ class SenderLimits(msgspec.Struct, frozen=True):
     pairs_bytes: int = 256 * 1024  # the next pairs of a block
     block_bytes: int = 768 * 1024  # those pairs and the changes together
     backlog_bytes: int = 16 * 1024 * 1024  # unsent changes, above which writes should wait
-    memory_bytes: int = 96 * 1024 * 1024  # recorded keys, above which the transfer fails
+    memory_bytes: int = 96 * 1024 * 1024  # the recorded keys of all senders of a state together
 
 
 def pair_bytes(key: bytes, value: bytes | None) -> int:
@@ -138,7 +139,7 @@ class Sender:
         self._changed: _Sizes = {}
         self.backlog_bytes = 0  # the sum of `_changed`
         self._backlog_bytes_max = limits.backlog_bytes
-        self._memory_bytes = 0  # of the keys in `_changed`, `_reading` and `_sent`
+        self.memory_bytes = 0  # of the keys in `_changed`, `_reading` and `_sent`
         self.error = ""
 
     @property
@@ -166,13 +167,13 @@ class Sender:
             for key, value in changes
             if (end is None or key < end) and key[:1] != keys.META
         )
-        if self._memory_bytes > self._limits.memory_bytes:
-            self.abort("the receiver fell too far behind the writes")
+        self._limit_memory()
 
     def abort(self, reason: str) -> None:
         """End the transfer and release its memory."""
         self.error, self._reading = self.error or reason, None
         self._sent, self._changed = deque([_Sent(Position(), b"", {})]), {}
+        self.memory_bytes = 0
 
     def resume(self, position: Position) -> None:
         """Continue after the receiver's last block, or from the start if that block is unknown."""
@@ -185,7 +186,7 @@ class Sender:
             self._sent.append(_Sent(Position(), b"", {}))
         self._resumption += 1
         self.backlog_bytes, self._backlog_bytes_max = 0, self._limits.backlog_bytes
-        self._memory_bytes = sum(_memory_bytes(sent.changed) for sent in self._sent)
+        self.memory_bytes = sum(_memory_bytes(sent.changed) for sent in self._sent)
         end = self._sent[-1].next_key
         self._add(item for item in changed.items() if end is None or item[0] < end)
 
@@ -193,7 +194,7 @@ class Sender:
         """Forget the blocks before `durable`, to which the receiver will not return."""
         if any(sent.position == durable for sent in self._sent):
             while self._sent[0].position != durable:
-                self._memory_bytes -= _memory_bytes(self._sent.popleft().changed)
+                self.memory_bytes -= _memory_bytes(self._sent.popleft().changed)
 
     def begin_block(self, index_min: int) -> BlockRead:
         """Open the transaction of the next block, and take changed keys in the same step.
@@ -229,19 +230,29 @@ class Sender:
         if self.has_sent_all_pairs:
             self._backlog_bytes_max -= read.size_bytes // 2
         unread = {key: read.changed.pop(key) for key in read.unread}
-        self._memory_bytes -= _memory_bytes(unread)
+        self.memory_bytes -= _memory_bytes(unread)
         self._add(unread.items())
         if end is not None:
             ahead = [key for key in self._changed if key >= end]
-            self._memory_bytes -= _memory_bytes(ahead)
+            self.memory_bytes -= _memory_bytes(ahead)
             self.backlog_bytes -= sum([self._changed.pop(key) for key in ahead])
         self._sent.append(_Sent(read.position, end, read.changed))
+
+    def _limit_memory(self) -> None:
+        """Use at most an equal share of the limit, or else what the other senders leave of it."""
+        others = [each.memory_bytes for each in self.state.senders if each is not self]
+        total = self._limits.memory_bytes
+        allowed = max(total // (1 + len(others)), total - sum(others))
+        while self.memory_bytes > allowed and len(self._sent) > 1:
+            self.memory_bytes -= _memory_bytes(self._sent.popleft().changed)
+        if self.memory_bytes > allowed:
+            self.abort("the receiver fell too far behind the writes")
 
     def _add(self, sizes: Iterable[tuple[bytes, int]]) -> None:
         changed = self._changed
         for key, size in sizes:
             if key not in changed:
-                self._memory_bytes += KEY_OVERHEAD_BYTES + len(key)
+                self.memory_bytes += KEY_OVERHEAD_BYTES + len(key)
             self.backlog_bytes += size - changed.get(key, 0)
             changed[key] = size
 

@@ -18,6 +18,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from faunadb.disk.directory import DataDirectory
+from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import CompactionStage
@@ -61,6 +62,7 @@ class SnapshotManager:
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
         log_memory_bytes: int = LOG_MEMORY_BYTES,
+        sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
         self.policy = SnapshotPolicy(
             directory,
@@ -69,6 +71,7 @@ class SnapshotManager:
             now_s=time.monotonic,
             random_bytes=os.urandom,
             memory_bytes=log_memory_bytes,
+            sender_limits=sender_limits,
         )
         self.sending = MemberId(0)  # the member that is receiving a snapshot, or 0
         self._directory = directory

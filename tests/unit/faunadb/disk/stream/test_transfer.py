@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import Engine
-from faunadb.disk.stream.blocks import Block, decode, encode
+from faunadb.disk.stream.blocks import Block, Position, decode, encode
 from faunadb.disk.stream.receiver import Received, Receiver
 from faunadb.disk.stream.sender import BlockRead, Sender, SenderLimits, StreamAborted, pair_bytes
 from faunadb.errors import Corrupt, Malformed
@@ -184,18 +184,37 @@ def test_block_exceeds_its_limit_by_one_pair_at_most() -> None:
 
 
 @pytest.mark.parametrize("is_acknowledged", [False, True])
-def test_sender_fails_only_if_unacknowledged_keys_exceed_its_memory(is_acknowledged: bool) -> None:
+def test_sender_forgets_old_blocks_instead_of_exceeding_its_memory(is_acknowledged: bool) -> None:
     history = History(in_memory(), Random(1))
-    sender = start(history, replace(LIMITS, memory_bytes=3000))
-    with suppress(StreamAborted):
-        for _ in range(100):
-            history.commit(1)
-            block = next_block(sender)
-            if is_acknowledged:
-                sender.acknowledge(block.position)
+    sender, first = start(history, replace(LIMITS, memory_bytes=3000)), Position()
+    for _ in range(100):
+        history.commit(1)
+        assert sender.memory_bytes <= 3000
+        block = next_block(sender)
+        first = first if first.number else block.position
+        if is_acknowledged:
+            sender.acknowledge(block.position)
 
-    assert is_acknowledged == (not sender.error)
-    assert not sender.error or not sender.is_behind
+    sender.resume(first)
+
+    assert Position() == next_block(sender).after
+
+
+@pytest.mark.parametrize("stalled_count", [1, 2, 3])
+def test_stalled_senders_share_one_memory_limit_and_spare_the_others(stalled_count: int) -> None:
+    history = History(in_memory(), Random(1), key_count=200)
+    limits = replace(LIMITS, memory_bytes=8000)
+    active, *stalled = senders = [start(history, limits) for _ in range(1 + stalled_count)]
+    for sender in senders:
+        while not sender.has_sent_all_pairs:
+            next_block(sender)
+    for _ in range(300):
+        history.commit(1)
+        next_block(active)
+        assert sum(each.memory_bytes for each in senders) <= limits.memory_bytes * 11 // 10
+
+    assert not active.error
+    assert all(each.error and not each.is_behind for each in stalled)
 
 
 def alterations(block: Block, rng: Random) -> Iterator[bytes]:
