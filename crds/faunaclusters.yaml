@@ -235,7 +235,7 @@ spec:
                           message: size must be a positive quantity, such as 20Gi
                         - rule: '!isQuantity(self) || !quantity(self).isLessThan(quantity(''128Mi''))'
                           message: size must be at least 128Mi, because a smaller volume has no room
-                            for the log and snapshots
+                            for the log and its reserves
                     storageClassName:
                       description: >-
                         The StorageClass of the volumes. The operator replaces the members whose

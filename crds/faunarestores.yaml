@@ -512,7 +512,7 @@ spec:
                                   x-kubernetes-validations:
                                     - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('128Mi'))
                                       message: size must be at least 128Mi, because a smaller volume
-                                        has no room for the log and snapshots
+                                        has no room for the log and its reserves
                 confirm:
                   description: >-
                     The consent to lose data. An in-place restore requires it, unless it is a dry
