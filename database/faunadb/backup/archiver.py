@@ -201,6 +201,7 @@ class Archiver:
         while True:
             try:
                 if not self._has_listed:
+                    await self._source.survey()  # members keep their logs even if the store is down
                     if newest := await asyncio.to_thread(self._newest_incarnation):
                         await self._switch_incarnation(newest)
                     self._has_listed = True

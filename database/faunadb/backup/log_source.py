@@ -94,8 +94,8 @@ class LogSource:
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
         # Returns the incarnation salt and the last archived index, which each survey reports so
-        # that the members keep the later entries. An empty salt reports nothing.
-        self.archived: Callable[[], tuple[str, int]] = lambda: ("", 0)
+        # that the members keep the later entries. The salt is empty until the store is listed.
+        self.archived: Callable[[], tuple[str, int]] | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -112,8 +112,7 @@ class LogSource:
     async def survey(self) -> Survey:
         """Query all known members. Raises OSError if the certificates cannot be read."""
         addresses = dict.fromkeys((*self._configured, *self._discovered))
-        salt, index = self.archived()
-        query = f"?archived={salt}-{index}" if salt else ""
+        query = "?archived={}-{}".format(*self.archived()) if self.archived else ""
         reports = await self._open().survey(addresses, timeout_s=SURVEY_TIMEOUT_S, query=query)
         members: list[MemberLogStatus] = []
         unreachable: list[str] = []

@@ -123,10 +123,10 @@ class AdminService(MemberAdmin):
         return await open_wal_stream(self.node, self._context.opener.files, start)
 
     def record_archived(self, incarnation_salt: str, index: int) -> None:
-        """Keep the log after `index` for the archiver, unless that is of another incarnation."""
-        running = self._context.running
-        if running and running.directory.identity.incarnation_salt.hex() == incarnation_salt:
-            running.retention.record_archived(Index(index))
+        """Keep the log after `index` for the archiver, or all of it if the salt differs."""
+        if running := self._context.running:
+            is_current = running.directory.identity.incarnation_salt.hex() == incarnation_salt
+            running.retention.record_archived(Index(index if is_current else 0))
 
     def metrics(self) -> bytes:
         """Return the member's metrics in the Prometheus text format."""

@@ -65,7 +65,7 @@ class FakeMember:
 
     def __init__(self) -> None:
         self.commit, self.first = 40, 1
-        self.archived = "", 0
+        self.archived: tuple[str, int] | None = None
         self.block: bytes | None = None
         self.error: AdminError | None = None
         self.report = {**REPORT, "cluster_id": CLUSTER, "incarnation": 3, "incarnation_salt": SALT}
@@ -153,13 +153,16 @@ async def test_log_is_read_in_batches(start: Start, tls: Path) -> None:
     assert (40, []) == (empty.last, empty.entries)
 
 
-async def test_survey_reports_the_archived_index(start: Start, tls: Path) -> None:
+@pytest.mark.parametrize("position", [(SALT, 17), ("", 0)])
+async def test_survey_reports_the_archived_index(
+    start: Start, tls: Path, position: tuple[str, int]
+) -> None:
     member = FakeMember()
     async with LogSource([f"127.0.0.1:{await start(member)}"], tls / "backup", CLUSTER) as source:
-        source.archived = lambda: (SALT, 17)
+        source.archived = lambda: position
         await source.survey()
 
-    assert (SALT, 17) == member.archived
+    assert position == member.archived
 
 
 async def test_entry_larger_than_the_batch_size_is_returned(start: Start, tls: Path) -> None:
