@@ -9,6 +9,7 @@ import pytest
 
 from faunadb.disk.space import MIB
 from integration.disk.test_small_volumes import BLOB, query, small_cluster
+from support.process import short_log
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 from support.process.markers import needs_root
 
@@ -22,8 +23,8 @@ def stop(member: MemberProcess) -> None:
     assert 0 == member.exit_code()
 
 
-def damage(members: Cluster, member: MemberProcess) -> None:
-    """Leave `member` stopped, after it has found damage that its own files cannot repair."""
+def write_marker(members: Cluster, member: MemberProcess) -> None:
+    """Write the document that `damage_files` changes."""
     assert members.leader().query('Collection.create({name: "A"}).name').data
     members.wait_for_catch_up()
     stop(member)
@@ -31,6 +32,15 @@ def damage(members: Cluster, member: MemberProcess) -> None:
     assert members.leader().query(f'A.create({{id: 1, text: "{MARKER}"}}).id').data
     members.wait_for_catch_up()
     assert MARKER == member.query("A.byId(1)!.text").data
+
+
+def damage(members: Cluster, member: MemberProcess) -> None:
+    """Leave `member` stopped, after it has found damage that its own files cannot repair."""
+    write_marker(members, member)
+    damage_files(member)
+
+
+def damage_files(member: MemberProcess) -> None:
     stop(member)
     for segment in sorted(member.data_dir.glob("wal/0*.wal"))[:-1]:
         segment.unlink()
@@ -57,6 +67,63 @@ def test_damaged_member_votes_and_gets_a_state_from_the_new_leader() -> None:
 
         wait_for_repair(damaged)
         assert damaged.query("A.create({}).id").data
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("victims", ["sender", "all"])
+def test_repair_completes_after_a_crash_during_the_transfer(victims: str, tmp_path: Path) -> None:
+    stall, numbers = tmp_path / "stall", (1, 2, 3)
+    with cluster(
+        3,
+        programs=dict.fromkeys(numbers, short_log.PROGRAM),
+        environments={number: {short_log.STALL_VARIABLE: str(stall)} for number in numbers},
+    ) as members:
+        leader, damaged = members.leader(), members.followers()[0]
+        assert query(leader, 'Collection.create({name: "Big"}).name').data
+        create = "Set.sequence(0, 10).forEach(_ => Big.create({b: b}))"
+        assert {200} == {query(leader, create, b=BLOB).status for _ in range(5)}
+        damage(members, damaged)
+        stall.touch()
+        damaged.start()
+        wait_until(stall.read_text, "the transfer has stalled")
+        assert members.leader().query("Big.create({}).id").data
+        commit = members.leader().status()["commit"]
+        wait_until(lambda: all(m.status()["last"] >= commit for m in members.members), "logs match")
+        assert "no_state" == damaged.status()["serving"]
+
+        killed = members.members if victims == "all" else [members.leader()]
+        for member in killed:
+            member.kill()
+        stall.unlink()
+        for member in killed if victims == "all" else ():
+            member.start()
+
+        wait_for_repair(damaged)
+        assert 51 == damaged.query("Big.all().count()").data
+
+
+@pytest.mark.extended
+def test_damaged_voter_with_the_newest_log_reports_that_it_blocks_the_election() -> None:
+    """Only it and the old leader have an acknowledged write, which survives."""
+    with cluster(3) as members:
+        leader, (behind, damaged) = members.leader(), members.followers()
+        write_marker(members, damaged)
+        behind.kill()
+        wait_until(lambda: leader.query("A.create({}).id").status == 200, "a write succeeds")
+        count = leader.query("A.all().count()").data
+        leader.kill()
+        damage_files(damaged)
+        damaged.start()
+        behind.start()
+
+        wait_until(lambda: damaged.status().get("blocks_election"), "the status names the case")
+        assert "no_state" == damaged.status()["serving"]
+        assert [None, None] == [member.status()["leader"] for member in (behind, damaged)]
+
+        leader.start()
+        wait_for_repair(damaged)
+        assert not damaged.status()["blocks_election"]
+        assert [count] * 3 == [member.query("A.all().count()").data for member in members.members]
 
 
 @pytest.mark.extended
