@@ -68,7 +68,7 @@ def test_slow_follower_barely_affects_throughput_and_latency(how: str, tmp_path:
 
 
 def fault_for(how: str, follower: MemberProcess, disks: dict[int, BadDisk]) -> Fault:
-    if how == "hangs":
+    if how == "paused":
         return lambda: paused(follower)
     return lambda: disks[follower.address.id].obeys(slow(SLOW_S, "/wal/"))
 

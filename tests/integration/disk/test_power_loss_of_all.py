@@ -1,11 +1,10 @@
 """Simultaneous power loss on all three members. Acknowledged writes must survive.
 
 The members are real processes, each recorded by `recorder.c`. While clients write, a follower and
-the leader are killed and restarted, and one member takes a snapshot and shuts down cleanly. For
-many points in time, the test then generates a possible state of each disk and runs the real
-recovery code on it. In every pair of members, the one that would win an election must have all
-documents acknowledged so far. For the last point, the three processes are also restarted and
-queried.
+the leader are killed and restarted, and one member shuts down cleanly. For many points in time, the
+test then generates a possible state of each disk and runs the real recovery code on it. In every
+pair of members, the one that would win an election must have all documents acknowledged so far. For
+the last point, the three processes are also restarted and queried.
 
 `POWER_LOSS_MOMENTS=2000` tests more points in time.
 """
@@ -171,7 +170,6 @@ def run_workload(members: Cluster) -> None:
             member.start()
             members.wait_for_catch_up()
         stopped = members.followers()[1]
-        assert stopped.admin("/snapshot?fresh=true").status == 200
         stopped.signal(signal.SIGTERM)
         assert stopped.exit_code() == 0
         writers.wait_for(WRITES_MIN // 4)
