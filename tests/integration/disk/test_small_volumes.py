@@ -234,8 +234,9 @@ def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None
     with small_cluster(tmp_path, 3) as members:
         leader = members.leader()
         query(leader, 'Collection.create({name: "A", history_days: 0}).name')
-        query(leader, "Set.sequence(0, 100).forEach(n => A.create({id: n + 1, b: b}))", b=BLOB)
-        query(leader, "A.all().take(50).forEach(.delete())")
+        create = "Set.sequence(0, 10).forEach(_ => A.create({b: b}))"
+        assert {200} == {query(leader, create, b=BLOB).status for _ in range(10)}
+        assert 200 == query(leader, "A.all().take(50).forEach(.delete())").status
         wait_until(
             lambda: leader.admin("/compaction").body["expected_bytes"] < 5.5 * MIB,
             "the deleted documents are removed",
