@@ -26,12 +26,12 @@ def write_segments(members: Cluster) -> None:
     """Write 3 MB, and wait until the running members need none of it for their own states."""
 
     def write() -> bool:
-        collection = 'Collection.byName("Big") ?? Collection.create({name: "Big"})'
-        create = 'Set.sequence(0, 3).forEach(_ => Collection("Big").create({b: b}))'
-        leader = members.leader()
-        return all(query(leader, text, b=BLOB).status == 200 for text in (collection, create))
+        create = "Set.sequence(0, 5).forEach(_ => Big.create({b: b}))"
+        return query(members.leader(), create, b=BLOB).status == 200
 
-    for _ in range(10):
+    collection = 'Collection.byName("Big") ?? Collection.create({name: "Big"})'
+    wait_until(lambda: query(members.leader(), collection).status == 200, "the collection exists")
+    for _ in range(6):
         wait_until(write, "a write succeeds")
     commit = wait_until(lambda: members.leader().status().get("commit"), "a leader responds")
 
