@@ -12,7 +12,7 @@ Invariants:
 
 import errno
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import msgspec
 
@@ -60,8 +60,8 @@ class IncomingState:
 
     Each connection gets a session number from `begin`, which ends the session before it.
     `refused_bytes` is the space that the last offer lacked, until the caller resets it.
-    `lacking_bytes` is the part of it that was not free, and is reset likewise. `remaining_bytes`
-    is the part of the last offer that has not been received.
+    `lacking_bytes` is the part of it that was not free, and is reset likewise. `offered_bytes`
+    is the size in the last offer, and `received_bytes` is that of the open partial state.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class IncomingState:
         self._describe = describe
         self.checkpoint_bytes, self.supported_level = PACE_BYTES, FEATURE_LEVEL
         self.refused_bytes = self._session = self._index_min = self._synced_bytes = 0
-        self.lacking_bytes = self.remaining_bytes = self._offered_bytes = 0
+        self.lacking_bytes = self.offered_bytes = self.received_bytes = 0
         self._engine: Engine | None = None
         self._receiver: Receiver | None = None
         self._pins: list[Pin] = []
@@ -96,12 +96,13 @@ class IncomingState:
             raise Malformed("this member is still installing the previous snapshot")
         self._session, self._index_min, self._is_used = self._session + 1, index_min, True
         if self._engine is None:
-            with suppress(Corrupt, Malformed, OSError), self._discarding_on_error():
+            try:
                 self._reopen()
-        self._offered_bytes = offer.size_bytes
-        self._count_remaining()
+            except (Corrupt, Malformed, OSError):
+                self.discard()
+        self.offered_bytes = offer.size_bytes
         with self._discarding_on_error():
-            self._require_space(self.remaining_bytes)
+            self._require_space(max(0, self.offered_bytes - self.received_bytes))
         if self._receiver is None:
             return self._session, Position()
         self._receiver.index_min = index_min
@@ -120,9 +121,10 @@ class IncomingState:
                 self._open(Received())
             if self._engine is None or self._receiver is None:
                 raise Malformed("a snapshot does not begin with its first block")
-            self._require_space(0)
+            pairs = (*block.pairs, *block.changes.items())
+            self._require_space(sum(len(value) for _, value in pairs if value))
             self._receiver.add(block)
-            self._count_remaining()
+            self.received_bytes = self._engine.data_bytes()
             if self._engine.page_bytes() - self._synced_bytes >= self.checkpoint_bytes:
                 self._take_checkpoint(self._engine, self._receiver.received)
         return self._durable
@@ -150,7 +152,7 @@ class IncomingState:
         self.close()
         _remove_checkpoint(self._files)
         self._files.rename(INCOMING, path)
-        self._offered_bytes = self.remaining_bytes = 0
+        self.offered_bytes = 0
 
     def discard(self) -> None:
         """Delete the received state, if there is one."""
@@ -170,17 +172,12 @@ class IncomingState:
         if self._engine is not None:
             self._engine.close()
         self._engine = self._receiver = None
-        self._durable, self._is_finished = Position(), False
-        self._count_remaining()
+        self._durable, self._is_finished, self.received_bytes = Position(), False, 0
 
     def _check_session(self, session: int) -> None:
         if session != self._session or self._is_finished:
             raise Malformed("another connection has taken over the transfer")
         self._is_used = True
-
-    def _count_remaining(self) -> None:
-        received_bytes = self._engine.data_bytes() if self._engine else 0
-        self.remaining_bytes = max(0, self._offered_bytes - received_bytes)
 
     def _require_space(self, needed_bytes: int) -> None:
         """Refuse a snapshot that would use the last reserve. A full disk prevents startup."""
@@ -210,7 +207,7 @@ class IncomingState:
         self._receiver = Receiver(
             engine, received, index_min=self._index_min, supported_level=self.supported_level
         )
-        self._synced_bytes = 0
+        self._synced_bytes, self.received_bytes = 0, engine.data_bytes()
         return engine
 
     def _take_checkpoint(self, engine: Engine, received: Received) -> None:

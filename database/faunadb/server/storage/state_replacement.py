@@ -5,9 +5,11 @@ without it, the member asks the leader for permission to delete it first (safety
 `docs/internals/safety.md`).
 """
 
+import math
 from collections.abc import Callable
 
 from faunadb.disk.directory import DataDirectory
+from faunadb.disk.space import data_limit_bytes
 
 # Giving up the kept log, or a compaction, may make room within this time.
 REFUSED_S_MIN = 3.0
@@ -21,18 +23,25 @@ class StateReplacement:
     def __init__(self, directory: DataDirectory, now_s: Callable[[], float]) -> None:
         self._directory, self._now_s = directory, now_s
         self._first_s = self._latest_s = 0.0  # of the current series of refusals
-        self._lacking_bytes = 0  # at the latest refusal, or 0 without a series
+        self._series_ends_s = -math.inf  # unless a snapshot is refused or is being received
+        self._lacking_bytes = 0  # at the latest refusal, or 0 if that is not recent
         self.is_requested = False  # the simulator asks for a replacement without any refusal
 
     def tick(self) -> None:
-        """Take note of a snapshot that was refused since the last call."""
+        """Take note of a snapshot that was refused since the last call.
+
+        An offer is only an estimate, so a snapshot can also be refused after a long transfer.
+        """
         incoming, now_s = self._directory.incoming, self._now_s()
         lacking_bytes, incoming.lacking_bytes = incoming.lacking_bytes, 0
         if now_s - self._latest_s >= OFFER_LIFETIME_S:
             self._lacking_bytes = 0
+        is_series = now_s < self._series_ends_s
         if lacking_bytes:
-            self._first_s = self._first_s if self._lacking_bytes else now_s
+            self._first_s = self._first_s if is_series else now_s
             self._latest_s, self._lacking_bytes = now_s, lacking_bytes
+        if lacking_bytes or (is_series and incoming.is_receiving):
+            self._series_ends_s = now_s + OFFER_LIFETIME_S
 
     @property
     def lacking_bytes(self) -> int:
@@ -47,13 +56,21 @@ class StateReplacement:
 
     def reset(self) -> None:
         """Forget the reasons to delete a state that has been deleted or replaced."""
-        self._lacking_bytes, self.is_requested = 0, False
+        self._lacking_bytes, self._series_ends_s, self.is_requested = 0, -math.inf, False
 
     def leaves_room(self, spare_bytes: int) -> bool:
-        """Return whether a missing state can still be received with `spare_bytes` of free space."""
-        directory = self._directory
-        needed_bytes = directory.incoming.remaining_bytes - self._old_state_bytes
-        return directory.has_state or needed_bytes <= max(0, spare_bytes)
+        """Return whether a missing state can still be received with `spare_bytes` of free space.
+
+        The log cannot be compacted until then, while the data may grow to its limit. A tenth of
+        the volume is added for the pages that the changes during a transfer split or pin.
+        """
+        directory, incoming = self._directory, self._directory.incoming
+        if directory.has_state:
+            return True
+        room_bytes = spare_bytes + incoming.received_bytes + self._old_state_bytes
+        capacity = room_bytes + directory.wal.total_bytes()
+        needed_bytes = max(incoming.offered_bytes, data_limit_bytes(capacity)) + capacity // 10
+        return spare_bytes > 0 and needed_bytes <= room_bytes
 
     def _lacking_for(self, duration_s: float) -> int:
         return self._lacking_bytes if self._latest_s - self._first_s >= duration_s else 0

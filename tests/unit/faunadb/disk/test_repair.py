@@ -3,14 +3,16 @@
 import errno
 from collections.abc import Callable
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
 from faunadb.disk.checkpoint import read_checkpoint
 from faunadb.disk.directory import DataDirectory, open_data_directory
-from faunadb.disk.space import last_reserve_bytes
+from faunadb.disk.space import MIB, data_limit_bytes, last_reserve_bytes
 from faunadb.disk.state_dirs import state_path
 from faunadb.errors import Corrupt
+from faunadb.server.storage.log_retention import default_bytes_max
 from faunadb.server.storage.state_replacement import (
     OFFER_LIFETIME_S,
     REFUSED_S_MIN,
@@ -19,6 +21,7 @@ from faunadb.server.storage.state_replacement import (
 )
 from faunadb_sim.disk import SimDisk
 from support.disk.member import LIMITS, Storage, describe
+from support.disk.streams import snapshot_blocks
 
 SOLE_VOTER, FOLLOWER = 1, 2  # The only voter in the configuration of `Storage` is member 1.
 APPLIED, LAST = 40, 50
@@ -195,9 +198,13 @@ class Offers:
             with pytest.raises(OSError, match="expand the volume") as caught:
                 self.directory.incoming.begin(self.offer, 0)
             assert errno.ENOSPC == caught.value.errno
+            self.wait(1)
+        return self.replacement.wants_discard
+
+    def wait(self, seconds: float) -> None:
+        for _ in range(round(seconds)):
             self.replacement.tick()
             self.now_s += 1
-        return self.replacement.wants_discard
 
 
 def test_discard_is_wanted_only_while_it_would_make_a_refused_snapshot_fit() -> None:
@@ -225,10 +232,55 @@ def test_snapshot_that_keeps_being_refused_is_reported(lacking_bytes: int) -> No
     assert 0 == offers.replacement.lacking_bytes
 
 
-def test_log_does_not_take_the_space_that_a_missing_state_needs() -> None:
+def test_discard_is_wanted_if_accepted_snapshots_keep_running_out_of_space() -> None:
+    """An offer is an estimate, and a transfer can take far longer than a series of refusals."""
+    storage = member(FOLLOWER)
+    disk, incoming = storage.disk, storage.opened.incoming
+    offers = Offers(storage.opened, disk, 0)
+    blocks = list(snapshot_blocks(member(SOLE_VOTER).opened.state))
+
+    def run_out_of_space() -> None:
+        disk.capacity_bytes = 64 * MIB
+        session, _ = incoming.begin(storage.opened.offer(MIB), 0)
+        incoming.add(session, blocks[0])
+        offers.wait(2 * OFFER_LIFETIME_S)
+        disk.capacity_bytes += last_reserve_bytes(0) - 1 - disk.free_bytes()
+        incoming.add(session, blocks[1])
+
+    for _ in range(2):
+        assert not offers.replacement.wants_discard
+        with pytest.raises(OSError, match="expand the volume"):
+            run_out_of_space()
+        offers.wait(1)
+    assert offers.replacement.wants_discard
+
+
+@pytest.mark.parametrize("lose", [damage, discard])
+@pytest.mark.parametrize("offered_share", [None, 0.1, 0.7])
+def test_log_leaves_a_missing_state_the_space_to_which_the_data_may_grow(
+    lose: Callable[[Storage], object], offered_share: float | None
+) -> None:
+    """The log cannot be compacted without a state, so space that it takes never comes back."""
+    storage = member(FOLLOWER)
+    lose(storage)
+    directory, disk = restart(storage, reports_damage=True), storage.disk
+    volume_bytes = disk.capacity_bytes = 256 * MIB
+    if offered_share is not None:
+        directory.incoming.begin(directory.offer(int(volume_bytes * offered_share)), 0)
+    replacement = StateReplacement(directory, lambda: 0.0)
+    spare_bytes, log_bytes = disk.free_bytes() - last_reserve_bytes(volume_bytes), 0
+    with patch.object(directory.wal, "total_bytes", lambda: log_bytes):
+        while log_bytes < volume_bytes and replacement.leaves_room(spare_bytes - log_bytes):
+            log_bytes += MIB
+
+    assert log_bytes > default_bytes_max(volume_bytes)
+    assert spare_bytes - log_bytes > data_limit_bytes(volume_bytes) * 1.1
+
+
+def test_log_leaves_room_for_an_offer_above_the_data_limit() -> None:
     storage = member(FOLLOWER)
     discard(storage)
     offers = Offers(storage.opened, storage.disk, -100)
+    assert offers.replacement.leaves_room(offers.spare_bytes - 101)
     storage.opened.incoming.begin(offers.offer, 0)
-    assert offers.replacement.leaves_room(offers.spare_bytes - 100)
     assert not offers.replacement.leaves_room(offers.spare_bytes - 101)

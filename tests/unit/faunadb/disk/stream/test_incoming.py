@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.marker_files import write_synced
 from faunadb.disk.space import MIB, last_reserve_bytes
 from faunadb.disk.stream.blocks import Block, Position
-from faunadb.disk.stream.incoming import INCOMING
+from faunadb.disk.stream.incoming import INCOMING, PARTIAL
 from faunadb.errors import Malformed
 from faunadb.ports import LogRestart
 from faunadb_sim.disk import PowerLoss, SimDisk
@@ -141,6 +142,30 @@ def test_transfer_does_not_use_the_last_reserve() -> None:
     with pytest.raises(OSError, match="are free"):
         incoming.add(session, BLOCKS[2])
     assert INCOMING not in disk.list("")
+
+
+def test_large_block_is_refused_before_it_fills_the_volume() -> None:
+    storage = member(1)
+    disk, incoming = storage.disk, storage.opened.incoming
+    disk.capacity_bytes += last_reserve_bytes(0) + MIB - disk.free_bytes()
+    session, _ = incoming.begin(LEADER.opened.offer(0), 0)
+
+    with pytest.raises(OSError, match="expand the volume"):
+        incoming.add(session, replace(BLOCKS[0], pairs=[(b"d", bytes(8 * MIB))]))
+
+    assert incoming.lacking_bytes >= 7 * MIB
+
+
+def test_partial_state_with_a_damaged_checkpoint_gives_its_space_back() -> None:
+    storage = member(1)
+    receive(storage, BLOCKS[:5], [])
+    write_synced(storage.disk, f"{INCOMING}/{PARTIAL}", b"damaged")
+    storage.disk.crash_process()
+
+    _, after = storage.open().incoming.begin(LEADER.opened.offer(0), 0)
+
+    assert Position() == after
+    assert INCOMING not in storage.disk.list("")
 
 
 def test_partial_transfer_is_removed_at_startup_if_disk_is_full() -> None:
