@@ -104,6 +104,7 @@ class Checkpointer:
         self.run: Runner = _run_now
         self.is_received = is_received  # the mark for the checkpoints that begin from now on
         self.archived, self.is_suspect = archived, is_suspect  # likewise
+        self._is_scrubbed = False
         self.lost = lost
         self._received: LiveState | None = None  # it is about to replace `state`
         self.durable = lost or Checkpoint()
@@ -150,9 +151,13 @@ class Checkpointer:
         self.lost, self.is_suspect = Checkpoint(description=description), False
 
     def clear_suspicion(self) -> None:
-        """Record that a scrub has verified the whole state."""
+        """Record that a scrub has verified the whole state.
+
+        The state stays suspect until it has been written too, because only a write finds damage
+        to the list of free pages.
+        """
+        self._is_scrubbed = True
         if self.is_suspect:
-            self.is_suspect = False
             self.request()
 
     def take_last(self, log_end: WalPosition) -> None:
@@ -185,6 +190,8 @@ class Checkpointer:
 
     def _pin(self, log_end: WalPosition | None) -> Checkpoint:
         state = self._subject
+        if self._is_scrubbed and state.page_bytes():
+            self.is_suspect = False
         with state.read() as reader:
             description = self._describe(reader)
         self._pins.append(pin := state.engine.pin())

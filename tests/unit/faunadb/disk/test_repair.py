@@ -114,7 +114,15 @@ def test_repeated_failure_before_a_scrub_gives_up_the_state_if_it_can_be_replace
     directory = restart(storage)
     if is_scrubbed:
         directory.checkpoints.clear_suspicion()
+    storage.apply(APPLIED + 1)
+    storage.checkpoint()
     assert has_state == restart(storage, reports_damage=True).has_state
+
+
+def test_state_that_fails_at_its_first_write_is_given_up_although_a_scrub_has_passed() -> None:
+    storage = member(FOLLOWER)
+    restart(storage, reports_damage=True).checkpoints.clear_suspicion()
+    assert not restart(storage, reports_damage=True).has_state
 
 
 def test_restart_resumes_an_intact_state_that_was_given_up_after_repeated_failures() -> None:
