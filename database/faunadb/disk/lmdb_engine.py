@@ -622,7 +622,7 @@ def _as_oserror(error: Exception) -> OSError:
 def is_failed_state_write(error: BaseException) -> bool:
     """Return whether LMDB could not write its file, and did not report a lack of space.
 
-    The state must then be rebuilt. A damaged page number in the free list makes LMDB write to an
+    The state then counts as damaged. A damaged page number in the free list makes LMDB write to an
     impossible offset, which would fail again after every restart.
     """
     return isinstance(error, OSError) and (error.errno, error.filename) == (errno.EIO, DATA_NAME)

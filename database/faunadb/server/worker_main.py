@@ -149,7 +149,7 @@ class _Worker:
         except FaunaError as error:
             done = _error_result(error)
         except UnsupportedFormat:
-            raise  # the state is intact, and must not be rebuilt
+            raise  # the state is intact, and must not be replaced
         except Corrupt as error:
             done = JobResult(damage=error.detail)
         return encode_result(done)
