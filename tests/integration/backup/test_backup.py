@@ -8,6 +8,7 @@ import random
 import re
 import signal
 import subprocess
+from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -416,7 +417,9 @@ def test_large_backup_and_restore_use_bounded_memory(s3: S3Server, tmp_path: Pat
         for _ in range(LARGE_BYTES // 5_000_000):
             body = {
                 "query": "texts.forEach(text => Blob.create({ text: text }))",
-                "arguments": {"texts": [rng.randbytes(25_000).hex() for _ in range(100)]},
+                "arguments": {
+                    "texts": [b64encode(rng.randbytes(37_500)).decode() for _ in range(100)]
+                },
             }
             assert member.post(json.dumps(body).encode(), timeout_s=60).status == 200
         store_options = store(s3, "backups/large")
