@@ -21,7 +21,7 @@ ENTRIES_IN_MEMORY = 5
 
 
 def _stall_snapshots(path: Path) -> None:
-    read_block, reads = block_reader._run, []
+    read_block, reads = block_reader._run, list[None]()
 
     def read_or_stall(read: BlockRead) -> tuple[bytes, float]:
         if reads and path.exists():
