@@ -3,7 +3,7 @@
 A scan through LMDB's mapping keeps every page that it reads in memory. If the state is larger than
 memory, that evicts the pages that queries need and blocks the event loop on disk reads. In
 measurements, it caused a leader election every two seconds. This scan drops each page that it had
-to read from the disk. It also releases the GIL once for each page, and not for each pair.
+to read from the disk. It reads adjacent pages together, and does not release the GIL for each pair.
 
 The layout is that of LMDB 0.9 on a 64-bit little-endian machine (`MDB_page`, `MDB_node` and
 `MDB_meta` in its source).
@@ -55,7 +55,7 @@ class PageScan:
 
     def _walk(self, numbers: list[int], start: bytes, depth: int) -> Iterator[tuple[bytes, bytes]]:
         extents = [(number * self._page_bytes, self._page_bytes) for number in numbers]
-        for number, page in zip(numbers, self._read(extents), strict=True):
+        for number, page in zip(numbers, self._read(extents, self._page_bytes), strict=True):
             found, flags, end = _PAGE.unpack_from(page)
             if found != number or flags not in {_BRANCH, _LEAF} or end <= _PAGE.size or not depth:
                 raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
@@ -82,20 +82,37 @@ class PageScan:
                 pairs.append((key, None))
             else:
                 pairs.append((key, page[at : at + size]))
-        large_values = self._read(extents)
+        large_values = self._read(extents, BATCH_BYTES)
         for key, value in pairs:
             yield key, next(large_values) if value is None else value
 
-    def _read(self, extents: list[_Extent]) -> Iterator[bytes]:
-        """Yield the contents of each extent, and read only one batch ahead."""
+    def _read(self, extents: list[_Extent], batch_bytes: int) -> Iterator[bytes]:
+        """Yield the contents of each extent, and read only one batch ahead.
+
+        The batches grow from `batch_bytes`, because a short scan needs few pages of each branch.
+        """
         first = size = 0
         for last, (_, length) in enumerate(extents, 1):
             size += length
-            if size >= BATCH_BYTES or last == len(extents):
+            if size >= batch_bytes or last == len(extents):
                 yield from self._read_batch(extents[first:last])
-                first, size = last, 0
+                first, size, batch_bytes = last, 0, min(2 * batch_bytes, BATCH_BYTES)
 
-    def _read_batch(self, extents: list[_Extent]) -> list[bytes]:
+    def _read_batch(self, extents: list[_Extent]) -> Iterator[bytes]:
+        """Yield the contents of each extent, with one request for each run of adjacent pages."""
+        runs: list[list[_Extent]] = []
+        next_page = None
+        for offset, length in extents:
+            if offset // self._page_bytes != next_page:
+                runs.append([])
+            runs[-1].append((offset, length))
+            next_page = -(-(offset + length) // self._page_bytes)
+        spans = [(run[0][0], sum(run[-1]) - run[0][0]) for run in runs]
+        for run, (start, _), data in zip(runs, spans, self._read_spans(spans), strict=True):
+            for offset, length in run:
+                yield data[offset - start : offset - start + length]
+
+    def _read_spans(self, extents: list[_Extent]) -> list[bytes]:
         contents = [self._read_cached(*extent) for extent in extents]
         missing = [extent for extent, data in zip(extents, contents, strict=True) if data is None]
         for offset, length in missing:

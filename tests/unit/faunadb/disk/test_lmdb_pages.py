@@ -104,3 +104,21 @@ def test_new_state_has_the_scanned_format_whatever_the_bindings_default(tmp_path
     output = subprocess.check_output([sys.executable, "-c", script, tmp_path], env=environment)
 
     assert b"(0, 9)\n" == output
+
+
+def test_short_scan_of_large_values_needs_few_requests(
+    engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with engine.write() as writer:
+        writer.put_many((b"%0200d" % number, bytes(8000)) for number in range(1000))
+    offsets: list[int] = []
+
+    def read_cached(_fd: int, _buffers: list[bytearray], offset: int, _flags: int) -> int:
+        offsets.append(offset)
+        raise BlockingIOError
+
+    monkeypatch.setattr(os, "preadv", read_cached)
+    with engine.read_in_bulk() as reader:
+        assert 32 == len(list(islice(reader.scan(b"%0200d" % 500, None), 32)))
+
+    assert len(offsets) < 16
