@@ -361,27 +361,27 @@ class LmdbEngines:
 
     @contextmanager
     def read_copy(self, path: str) -> Iterator[Reader]:
-        with closing(_open_copy(self._root / path)) as env:
+        with closing(_open_copy(self._root / path, is_ordered=True)) as env:
             try:
                 with LmdbReader(env) as reader:
                     yield reader
             except lmdb.Error as error:
                 raise Corrupt("snapshot", f"{path}: {error}") from error
 
-    def check(self, path: str, *, may_crash: bool = False) -> int:
+    def check(self, path: str, *, may_crash: bool = False, is_ordered: bool = False) -> int:
         is_large = (self._root / path / DATA_NAME).stat().st_size > CHECK_IN_PROCESS_BYTES_MAX
         check = check_in_subprocess if may_crash or is_large else check_integrity
-        return check(self._root / path)
+        return check(self._root / path, is_ordered=is_ordered)
 
 
-def check_integrity(path: Path) -> int:
+def check_integrity(path: Path, *, is_ordered: bool = False) -> int:
     """Verify every key of the LMDB copy at `path` and return their number. Raises `Corrupt`.
 
     The copy is reopened for each slice, because mapped pages stay resident until they are unmapped.
     """
     count, after = 0, b""
     while True:
-        env = _open_copy(path)
+        env = _open_copy(path, is_ordered=is_ordered)
         try:
             with env.begin() as txn:
                 entries = int(txn.stat()["entries"])
@@ -424,13 +424,14 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     return count, last
 
 
-def check_in_subprocess(path: Path) -> int:
+def check_in_subprocess(path: Path, *, is_ordered: bool = False) -> int:
     """Run `check_integrity` in a subprocess and return the number of keys. Raises `Corrupt`.
 
     A corrupt page can crash the reader, and a subprocess holds none of this process's locks.
     """
+    arguments = [str(path), str(os.getpid()), str(int(is_ordered))]
     process = subprocess.run(  # noqa: S603 - our own interpreter and module
-        [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
+        [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", *arguments],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -463,9 +464,10 @@ def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
     return None
 
 
-def _open_copy(path: Path) -> Any:
+def _open_copy(path: Path, *, is_ordered: bool) -> Any:
+    """Read ahead only in a file that was written in key order. In others it multiplies the I/O."""
     try:
-        return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=False)
+        return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=is_ordered)
     except lmdb.Error as error:
         raise Corrupt("snapshot", f"{path.name} is not a valid LMDB database: {error}") from error
 

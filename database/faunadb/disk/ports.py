@@ -111,12 +111,16 @@ class Engines(Protocol):
         ...
 
     def read_copy(self, path: str) -> AbstractContextManager[Reader]:
-        """Read a state that is not open, without its lock file. Raises `Corrupt`."""
+        """Read a state that is not open, without its lock file. Raises `Corrupt`.
+
+        It reads ahead, which suits a state that was written mostly in key order.
+        """
         ...
 
-    def check(self, path: str, *, may_crash: bool = False) -> int:
+    def check(self, path: str, *, may_crash: bool = False, is_ordered: bool = False) -> int:
         """Verify every key of a state that is not open, and return their number.
 
         Raises `Corrupt`. With `may_crash`, it does so even if the damage kills the reader.
+        `is_ordered` makes it faster for a state that was written mostly in key order.
         """
         ...
