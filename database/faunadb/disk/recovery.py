@@ -284,7 +284,12 @@ class _StateOpener:
             raise
         except Corrupt as error:
             return error.detail
-        if crashed:
+        if crashed and checkpoint.is_suspect:
+            self._notes.append(
+                "the state has failed again although it passes the check, and no other voter can"
+                " replace it: if this repeats, restore a backup"
+            )
+        elif crashed:
             self._notes.append("the previous process found damage, but the checkpoint is intact")
         return state
 

@@ -136,6 +136,12 @@ def test_restart_resumes_an_intact_state_that_was_given_up_after_repeated_failur
     assert not restart(storage, reports_damage=True).has_state
 
 
+def test_single_member_points_to_the_backups_if_a_verified_state_fails_again() -> None:
+    storage = member(SOLE_VOTER)
+    assert "restore a backup" not in " ".join(restart(storage, reports_damage=True).notes)
+    assert "restore a backup" in " ".join(restart(storage, reports_damage=True).notes)
+
+
 def test_single_member_stops_and_leaves_its_files_untouched() -> None:
     storage = member(SOLE_VOTER)
     damage(storage)
