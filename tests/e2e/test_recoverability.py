@@ -9,6 +9,7 @@ from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from fauna_client import fql
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from support.e2e.backups import BUCKET, TIMEOUT_S, BackupEnv, backup_env, storage_spec
 from support.e2e.documents import overflow_log
@@ -36,13 +37,29 @@ def await_recoverable(env: BackupEnv, time: float, *, unlike: Json | None = None
     return wait_for("the write to be recoverable", covered, seconds_max=TIMEOUT_S)
 
 
+def verify_damaged_archive(env: BackupEnv, folder: Path) -> None:
+    """Damage the newest archive segment in `folder`, and check that a verification reports it."""
+    segment = max(folder.glob("log/*/*.zst"))
+    block = bytearray(segment.read_bytes())
+    block[len(block) // 2] ^= 1
+    segment.write_bytes(block)
+
+    env.backup("verified", verify="Restore")
+    status = env.await_phase("verified", "Completed", "Failed")
+
+    assert "Completed" == status["phase"], status
+    assert "Damaged" == find_condition(status, "ArchiveVerified").get("reason"), status
+    assert segment.with_name(f"{segment.name}.damaged").exists()
+
+
 def test_cluster_becomes_recoverable_again_without_help(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
     if kubernetes.capped_storage_class is None:
         pytest.skip("only a small volume makes the member compact its log soon")
     volume = {"size": "256Mi", "storageClassName": kubernetes.capped_storage_class}
-    with backup_env(kubernetes, namespace, tmp_path / "s3", replicas=1, storage=volume) as env:
+    spec: Json = {"replicas": 1, "storage": volume, "server": {"logRetentionSize": "0"}}
+    with backup_env(kubernetes, namespace, tmp_path / "s3", **spec) as env:
         database, bucket = env.database, env.server.data / BUCKET
         env.await_condition("Recoverable", "NoBackup")
         assert [] == kubernetes.api.items(env.path("faunabackups"))
@@ -51,8 +68,9 @@ def test_cluster_becomes_recoverable_again_without_help(
 
         # The store is down while the member compacts its log. Writes continue.
         hidden = bucket.rename(tmp_path / "hidden")
-        overflow_log(database)
+        write(env, 'Collection.create({name: "Unarchived"}).name')
         outage = env.await_condition("Recoverable", "StoreUnavailable")["backup"]
+        overflow_log(database)
         assert first["firstRecoverableTime"] == outage["firstRecoverableTime"]
         hidden.rename(bucket)
         repaired = await_recoverable(env, write(env, "T.create({n: 1}).n"), unlike=first)
@@ -70,10 +88,14 @@ def test_cluster_becomes_recoverable_again_without_help(
         assert moved["checkedStore"] != refilled["checkedStore"]
 
         await_recoverable(env, write(env, "T.create({n: 4}).n"))
+        folder = bucket / "moved" / database.status()["clusterID"]
+        verify_damaged_archive(env, folder)
+        await_recoverable(env, write(env, "T.create({n: 5}).n"), unlike=moved)
+
         restores = Restores(database)
-        restores.create("back", {"backupName": moved["lastSuccessfulName"], "targetTime": "latest"})
+        restores.create("back", {"backupName": "verified", "targetTime": "latest"})
         status = restores.await_phase("back", "Completed", "Failed")
         assert "Completed" == status["phase"], status
         database.await_ready()
         with connect(database) as client:
-            assert [1, 2, 3, 4] == client.query("T.all().order(.n).map(.n).toArray()")
+            assert [1, 2, 3, 4, 5] == client.query("T.all().order(.n).map(.n).toArray()")
