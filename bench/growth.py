@@ -27,11 +27,10 @@ from pathlib import Path
 from typing import Any
 
 from bench import calibrate, load
-from bench.large_member import TIMEOUT_S, anonymous_mib, state_bytes
 from bench.preload import preload
 from bench.throughput import TEXT, writes
 
-from support.process.cluster import Cluster, cluster
+from support.process.cluster import Cluster, MemberProcess, cluster
 
 ROOT = Path(__file__).parent.parent
 RESULTS = Path(__file__).parent / "results"
@@ -39,6 +38,7 @@ PLOT = ROOT / "docs" / "explanation" / "growth.svg"
 CLIENTS = 64
 BATCH = 1000  # documents per transaction
 SENDERS = 4
+TIMEOUT_S = 600.0
 PRELOAD_THRESHOLD = 1_000_000  # with --preload, larger counts are preloaded
 PROGRESS_INTERVAL = 100_000
 CREATE_COLLECTION = 'Collection.create({name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}})'
@@ -91,7 +91,7 @@ def measure_growth(
             start_s = time.monotonic()
             is_preloaded = options.preload and existing > 0 and target > PRELOAD_THRESHOLD
             if is_preloaded:
-                preload(members, range(existing + 1, target + 1), TEXT)
+                preload(members, range(existing + 1, target + 1), lambda _: TEXT)
             else:
                 fill(members, existing, target)
             elapsed_s = time.monotonic() - start_s
@@ -144,6 +144,16 @@ def measure_point(members: Cluster, documents: int, seconds: float) -> dict[str,
         "state_mib": round(state_bytes(leader) / 2**20),
         "disk_mib": round(disk / 2**20),
     }
+
+
+def state_bytes(member: MemberProcess) -> int:
+    return max(path.stat().st_size for path in member.data_dir.glob("state-*/data.mdb"))
+
+
+def anonymous_mib(member: MemberProcess) -> int:
+    """Return the resident memory of a member that is not backed by a file."""
+    text = Path(f"/proc/{member.pid}/status").read_text()
+    return int(text.partition("RssAnon:")[2].split()[0]) // 1024
 
 
 def reads(documents: int) -> Iterator[bytes]:

@@ -1,293 +1,390 @@
-"""Benchmark of a cluster with a large data set: memory, restarts, slow disks and adding a member.
+"""Benchmark of three members whose data can be much larger than their memory limit of 1 GiB.
 
-    make bench NAME=large_member ARGS="[--mib 1024] [--seconds 6]"
+    make bench NAME=large_member ARGS="[--mib 1024] [--folder DIRECTORY] [STEP ...]"
 
-A three-member cluster is filled with 1 KiB documents. The benchmark measures:
+    load        write the documents, which cannot be compressed, directly to the members' states
+    power-loss  kill a follower under load, drop its files from the page cache, and start it
+    updates     count the bytes that reach the disk for each update of a random document
+    join        replace a follower while the clients write as fast as they can
+    failover    kill the leader, and start it again
+    replace     replace a follower whose volume is lost
+    backup      back up to a directory, and read the backup back
+    restore     restore that backup as a new cluster, while the old one keeps running
 
-- the anonymous memory of each member
-- the time from process start to the first response, after a clean stop and after SIGKILL
-- the throughput while the fsyncs of one follower take 50 ms longer
-- the additional growth of the LMDB file while a query reads every document
-- the time for a fourth member to join under load
+The last four steps run under a load of `--rate` writes per second. Each of them and `join` counts
+the elections, and then looks for every write that was acknowledged so far on every member.
 
-The join is timed from the request that adds the member to each of these stages:
+Each step saves its figures in `bench/results/large-member.json`, from which `bench.sizing_report`
+writes the tables of the manual. With `--folder`, the cluster is kept, and later runs omit `load`.
 
-    installed   it runs on the leader's snapshot (MB/s refers to the snapshot size)
-    joined      it has applied the commit index at the time it was added (MB/s: leader's state)
-    caught up   it has applied the commit index of the previous poll
-
-The leader's p99 latency is reported for the time before the join, until `installed` and until
-`joined`. The result is saved to `bench/results/<date>-large-member.json`.
-
-Note: members and clients share the CPUs and one disk, and a joining member writes every byte twice.
-The calibration in the result file shows what the machine was capable of.
+Note: it needs root for the cgroups, and five times `--mib` of disk space. Members and clients share
+the CPUs and one disk, and `updates` counts everything that is written to that disk.
 """
 
 import argparse
-import asyncio
-import datetime as dt
 import json
-import signal
+import os
+import random
+import shutil
 import statistics
+import subprocess
 import tempfile
 import time
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-import uvloop
-from bench import calibrate, load
-from bench.backup import fill
-from bench.throughput import query_succeeds, writes
+import msgspec
+from bench import calibrate
+from bench.compare import results
+from bench.growth import CREATE_COLLECTION, state_bytes
+from bench.preload import preload
+from bench.steady_writes import SteadyWrites
+from bench.throughput import TEXT, query_succeeds
 
-from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
-from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
+from faunadb.disk.space import MIB
+from support.process.cluster import (
+    DIE_WITH_PARENT,
+    SECRET,
+    Cluster,
+    MemberAddress,
+    MemberProcess,
+    free_addresses,
+    make_certificates,
+    serve_arguments,
+    wait_until,
+)
+from support.process.memory_limit import Limit, memory_limit
+from support.texts import incompressible_text
 
-ROOT = Path(__file__).parent.parent
-RESULTS = Path(__file__).parent / "results"
-CLIENTS = 16
-SLOW_S = 0.05  # added to each fsync of the slow member
-BEFORE_S = 6.0  # load before the new member is added
-POLL_INTERVAL_S = 0.1  # each poll costs a TLS handshake on the CPUs being measured
-TIMEOUT_S = 600.0
-SLOW, NEW = 3, 4
-MB = 1_000_000
-READ_ALL = "Bench.where(document => document.n == -1).count()"
+RESULT = Path(__file__).parent / "results" / "large-member.json"
+STEPS = ("load", "power-loss", "updates", "join", "failover", "replace", "backup", "restore")
+MEMORY_BYTES = 1024 * MIB
+DOCUMENT_BYTES = 8000
+TEXTS = incompressible_text(32 * MIB)  # longer than the distances at which zstd finds repetitions
+ADDRESSES = 9  # for three members, their replacements and a restored member
+UPDATE_EVERY = 20  # so many writes include one update of a large document
+POWER_LOSSES = 5
+POLL_INTERVAL_S = 0.25  # each poll costs a TLS handshake on the CPUs being measured
+TIMEOUT_S = 3600.0
+CHECK_BATCH = 2000
+LONG_QUERY = {"x-query-timeout-ms": "60000"}
+Figures = dict[str, Any]
+
+
+class Layout(msgspec.Struct):
+    """What a later run must know of a kept cluster. `member_ids` are the current voters."""
+
+    cluster_id: str
+    addresses: list[MemberAddress]
+    member_ids: list[int]
+    backup_id: str = ""
+    backed_up: list[int] = []  # the writes that were acknowledged before the backup began
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--mib", type=int, default=1024, help="size of the data set in MiB")
-    parser.add_argument("--seconds", type=float, default=6.0, help="duration of each measurement")
+    add = parser.add_argument
+    add("steps", nargs="*", metavar="STEP", help="steps to run, in this order (default: all)")
+    add("--mib", type=int, default=1024, help="size of the documents in MiB")
+    add("--folder", type=Path, help="where the cluster is kept (default: a temporary directory)")
+    add("--rate", type=float, default=200, help="writes per second")
+    add("--seconds", type=float, default=10, help="duration of each steady measurement")
+    add("--output", type=Path, default=RESULT, help="the result file")
     options = parser.parse_args()
-    temp_dir = Path(tempfile.gettempdir())
-    result: dict[str, Any] = {
-        "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
-        "mib": options.mib,
-        "yardstick_before": calibrate.measure(temp_dir),
-    }
-    with tempfile.TemporaryDirectory() as folder:
-        disk = BadDisk(compile_shim(Path(folder)), Path(folder) / "order")
-        with cluster(4, formed=False, environments={SLOW: disk.environment}) as all_four:
-            members = Cluster(all_four.members[:3], all_four.folder, all_four.cluster_id)
-            all_four[NEW].kill()
-            members.form()
-            start_s = time.monotonic()
-            fill(members, options.mib)
-            result["filled_mb_per_s"] = round(options.mib * 2**20 / MB / _since(start_s), 1)
-            measure_steady_state(result, members, disk, options.seconds)
-            result["growth_by_long_query"] = measure_long_query(members, options.seconds)
-            result["disk_mb_per_s"] = round(calibrate.written_bytes_per_s(temp_dir) / MB)
-            result |= measure_join(members, all_four[NEW])
-            result["anonymous_mib_after"] = [anonymous_mib(m) for m in all_four.members]
-    result["yardstick_after"] = calibrate.measure(temp_dir)
-    save_result(result)
+    if unknown := set(options.steps) - set(STEPS):
+        parser.error(f"unknown steps: {', '.join(unknown)}; choose from {', '.join(STEPS)}")
+    with ExitStack() as stack:
+        folder = options.folder or Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        benchmark = Benchmark(stack, folder.resolve(), options)
+        for step in options.steps or STEPS:
+            about = {"date": results.now(), "version": results.commit_of(results.ROOT)}
+            figures = benchmark.run(step)
+            print(step, json.dumps(figures), flush=True)
+            figures |= about | {"machine": calibrate.measure(folder)}
+            saved = json.loads(options.output.read_text()) if options.output.exists() else {}
+            saved.setdefault(str(options.mib), {})[step] = figures
+            options.output.write_text(json.dumps(saved, indent=1) + "\n")
 
 
-def measure_steady_state(
-    result: dict[str, Any], members: Cluster, disk: BadDisk, seconds: float
-) -> None:
-    """Add memory usage, restart times and the effect of one slow member to `result`."""
-    follower = next(m for m in members.followers() if m.address.id != SLOW)
-    result["state_mb"] = round(state_bytes(follower) / MB)
-    result["anonymous_mib"] = [anonymous_mib(member) for member in members.members]
-    result["restart_s"] = {"clean": [], "killed": []}
-    for _ in range(3):
-        for kind, signal_number in (("clean", signal.SIGTERM), ("killed", signal.SIGKILL)):
-            elapsed_s = restart_s(follower, signal_number)
-            result["restart_s"][kind].append(round(elapsed_s, 2))
-            members.wait_for_catch_up()
-    print(json.dumps(result), flush=True)
-    if members[SLOW].is_leader():
-        members[SLOW].admin("/cluster/transfer", {})
-        wait_until(lambda: not members[SLOW].is_leader(), "another member is the leader")
-    ratios = []
-    for _ in range(3):
-        baseline = run(members, seconds)
-        with disk.obeys(slow(SLOW_S)):
-            with_slow_member = run(members, seconds)
-        ratios.append(round(with_slow_member.per_second / baseline.per_second, 3))
-        print(f"baseline {baseline}\nwith a slow member {with_slow_member}", flush=True)
-    result["slow_member_ratio"] = statistics.median(ratios)
-    result["slow_member_ratios"] = ratios
+class Benchmark:
+    """The steps, on a cluster in `folder`. `stack` stops its processes."""
 
+    def __init__(self, stack: ExitStack, folder: Path, options: argparse.Namespace) -> None:
+        self._stack, self._folder = stack, folder
+        self._rate, self._seconds = options.rate, options.seconds
+        self._documents = -(-options.mib * MIB // DOCUMENT_BYTES)
+        self._limits: dict[int, Limit] = {}
+        self._acknowledged: list[int] = []
+        self._peak_bytes = 0
+        if (folder / "layout.json").exists():
+            self._layout = msgspec.json.decode((folder / "layout.json").read_bytes(), type=Layout)
+        else:
+            self._layout = Layout(uuid.uuid4().hex, free_addresses(ADDRESSES), [1, 2, 3])
+            folder.mkdir(exist_ok=True)
+            (folder / "root-secret").write_text(SECRET)
+            make_certificates(folder / "tls", self._layout.cluster_id, self._layout.addresses)
+        members = [self._member(number) for number in self._layout.member_ids]
+        self._members = Cluster(members, folder, self._layout.cluster_id)
+        for member in members:
+            drop_from_page_cache(member.data_dir)  # cached pages would not count against the limit
+            member.start()
+        self._poll(lambda: all(member.status() for member in members))
 
-def measure_long_query(members: Cluster, seconds: float) -> dict[str, float]:
-    """Write during a full scan. Return its duration and the extra file growth as a fraction."""
-    leader = members.leader()
-    baseline_bytes, baseline_writes = measure_growth(members, seconds)
-    headers = {"x-query-timeout-ms": str(int(TIMEOUT_S * 1000))}
-    start_s = time.monotonic()
-    with ThreadPoolExecutor(1) as thread:
-        reading = thread.submit(leader.query, READ_ALL, TIMEOUT_S, headers)
-        size_bytes = state_bytes(leader)
-        windows = [measure_growth(members, seconds)]
-        while not reading.done():
-            windows.append(measure_growth(members, seconds))
-    assert reading.result().status == 200, reading.result().body
-    total_writes = sum(count for _, count in windows)
-    extra_bytes = (
-        sum(growth for growth, _ in windows) - baseline_bytes * total_writes / baseline_writes
-    )
-    return {"query_s": round(_since(start_s), 1), "part": round(extra_bytes / size_bytes, 3)}
-
-
-def measure_growth(members: Cluster, seconds: float) -> tuple[int, float]:
-    """Run the write load. Return the growth of the leader's file in bytes and the write count."""
-    before = state_bytes(members.leader())
-    per_second = run(members, seconds).per_second
-    return state_bytes(members.leader()) - before, per_second * (seconds + load.WARMUP_S)
-
-
-def measure_join(members: Cluster, new_member: MemberProcess) -> dict[str, Any]:
-    """Add a member under load. Return the timings and the effect on the leader's p99 latency."""
-    new_member.start()
-    wait_until(new_member.status, "the new member responds")
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(JoinMeasurement(members.leader(), new_member).under_load())
-
-
-class JoinMeasurement:
-    """Adds one member under continuous load and records the latency of every request."""
-
-    def __init__(self, leader: MemberProcess, new_member: MemberProcess) -> None:
-        self._leader, self._new_member = leader, new_member
-        self._times: list[float] = []  # latencies of all clients, in order of completion
-        self._start_s = 0.0
-        self._status: dict[str, Any] = {}
-        self._peaks_mib = {"leader": 0, "new": 0}
-
-    async def under_load(self) -> dict[str, Any]:
-        loop, address = asyncio.get_running_loop(), self._leader.address
-        clients = []
-        for _ in range(CLIENTS):
-            _, client = await loop.create_connection(
-                lambda: load.Client(writes()), address.host, address.client_port
-            )
-            client.times = self._times
-            clients.append(client)
+    def run(self, step: str) -> Figures:
+        if step != "load":
+            self._members.wait_for_catch_up()
         try:
-            await asyncio.sleep(load.WARMUP_S)
-            self._times.clear()
-            await asyncio.sleep(BEFORE_S)
-            figures = await asyncio.to_thread(self._watch)
+            figures: Figures = getattr(self, f"_{step.replace('-', '_')}")()
         finally:
-            for client in clients:
-                client.transport.close()
-        return figures | {"writes_failed": sum(client.failed for client in clients)}
+            (self._folder / "layout.json").write_bytes(msgspec.json.encode(self._layout))
+        state_mib = state_bytes(self._members.leader()) // MIB
+        return figures | {"documents": self._documents, "state_mib": state_mib}
 
-    def _watch(self) -> dict[str, Any]:
-        before, size = self._times[:], state_bytes(self._leader)
-        commit = self._add()
-        installed_s, installing = self._until(lambda status: status["applied"]), self._times[:]
-        index, snapshot_mb = self._status["applied"], state_bytes(self._new_member) / MB
-        has_snapshot = (self._new_member.data_dir / "state-2").exists()
-        assert has_snapshot, "the data was too small to need a snapshot; increase --mib"
-        joined_s, joining = self._until_applied(commit), self._times[:]
-        caught_up_s = self._until_caught_up()
-        return {
-            "snapshot_mb": round(snapshot_mb),
-            "installed_s": installed_s,
-            "installed_mb_per_s": round(snapshot_mb / installed_s, 1),
-            "entries_after_snapshot": max(0, commit - index),
-            "joined_s": joined_s,
-            "joined_mb_per_s": round(size / MB / joined_s, 1),
-            "caught_up_s": caught_up_s,
-            "p99_ms_before": p99_ms(before),
-            "p99_ms_until_installed": p99_ms(installing),
-            "p99_ratio_until_installed": round(p99_ms(installing) / p99_ms(before), 2),
-            "p99_ms_meanwhile": p99_ms(joining),
-            "p99_ratio": round(p99_ms(joining) / p99_ms(before), 2),
-            "writes_per_s_before": round(len(before) / BEFORE_S),
-            "writes_per_s_meanwhile": round(len(joining) / joined_s),
-            "anonymous_mib_peak": self._peaks_mib,
+    # ------------------------------------------------------------ steps
+
+    def _load(self) -> Figures:
+        self._members.form()
+        for query in (CREATE_COLLECTION, f'Bench.create({{id: 1, n: 1, text: "{text(1)}"}})'):
+            assert self._members.leader().query(query, TIMEOUT_S, LONG_QUERY).data
+        self._members.wait_for_catch_up()
+        preload(self._members, range(2, self._documents + 1), text)
+        for member in self._members.members:
+            drop_from_page_cache(member.data_dir)
+        return {}
+
+    def _power_loss(self) -> Figures:
+        """Time a follower from its start until it returns the last acknowledged write."""
+        times_s = []
+        for _ in range(POWER_LOSSES):
+            follower = self._members.followers()[0]
+            with SteadyWrites(self._members, self._create, self._rate) as writes:
+                time.sleep(self._seconds / POWER_LOSSES)
+                follower.kill()
+            drop_from_page_cache(follower.data_dir)
+            query, start_s = f"Bench.byId({writes.acknowledged()[-1]})!.n", time.monotonic()
+            follower.start()
+            wait_until(partial(query_succeeds, follower, query), "it serves", TIMEOUT_S)
+            times_s.append(round(time.monotonic() - start_s, 2))
+        return {"seconds": statistics.median(times_s), "samples_s": times_s}
+
+    def _updates(self) -> Figures:
+        with SteadyWrites(self._members, self._update, self._rate) as writes:
+            os.sync()
+            start_s, before = time.monotonic(), written_bytes(self._folder)
+            time.sleep(2 * self._seconds)
+            os.sync()
+            written, figures = written_bytes(self._folder) - before, writes.figures(start_s)
+        each_bytes = written / figures["acknowledged"] / len(self._members.members)
+        return {"kib_per_update_and_member": round(each_bytes / 1024, 1), "writes": figures}
+
+    def _join(self) -> Figures:
+        return self._replace(is_saturated=True)
+
+    def _failover(self) -> Figures:
+        leader = self._members.leader()
+        with self._under_load(planned_elections=1) as (_, figures):
+            leader.kill()
+            time.sleep(self._seconds / 2)
+            leader.start()
+            self._wait_until_caught_up(leader)
+        return figures
+
+    def _replace(self, *, is_saturated: bool = False) -> Figures:
+        old, ids = self._members.followers()[0], self._layout.member_ids
+        new = self._member(max(ids) + 1)
+        new.start()
+        wait_until(new.status, "the new member responds")
+        old.kill()
+        shutil.rmtree(old.data_dir)
+        os.sync()
+        with self._under_load(is_saturated=is_saturated) as (writes, figures):
+            start_s, added = time.monotonic(), {"id": new.address.id, "name": new.address.name}
+            self._members.change_membership("add_learner", lambda _: added)
+            self._poll(lambda: new.status().get("applied"))
+            figures["snapshot_s"] = round(time.monotonic() - start_s, 1)
+            figures["writes_during_snapshot"] = writes.figures(start_s)
+            self._wait_until_caught_up(new)
+            voter = {"id": new.address.id, "nonce": new.status()["nonce"]}
+            self._members.change_membership("swap", lambda _: voter, outgoing=old.address.id)
+            ids[ids.index(old.address.id)] = new.address.id
+            self._members.members[self._members.members.index(old)] = new
+        return figures
+
+    def _backup(self) -> Figures:
+        layout, members = self._layout, self._members.members
+        addresses = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in members)
+        shutil.rmtree(self._folder / "backups", ignore_errors=True)
+        with self._under_load() as (writes, figures):
+            layout.backup_id = uuid.uuid4().hex
+            layout.backed_up = self._acknowledged + writes.acknowledged()
+            result, figures["stages_s"] = self._command(
+                *("backup", "--members", addresses, "--cluster-id", layout.cluster_id),
+                *("--tls-dir", self._folder / "tls" / "backup", "--scratch-dir", self._folder),
+            )
+        return figures | {"stored_mib": result["stored_bytes"] // MIB}
+
+    def _restore(self) -> Figures:
+        member, cluster_id = self._member(ADDRESSES), self._layout.cluster_id
+        shutil.rmtree(member.data_dir, ignore_errors=True)
+        with self._under_load() as (_, figures):
+            _, figures["stages_s"] = self._command(
+                *("restore", "--from-cluster-id", cluster_id, "--cluster-id", cluster_id),
+                *("--data-dir", member.data_dir, "--incarnation", 2),
+                *("--member-id", ADDRESSES, "--name", member.address.name),
+            )
+            arguments = list(member.arguments)
+            arguments[arguments.index("--incarnation") + 1] = "2"
+            member.arguments = arguments
+            member.start()
+            self._poll(lambda: query_succeeds(member, "Bench.byId(1)!.n"))
+        for number in (*random.sample(range(1, self._documents), 100), self._documents):
+            assert member.query(f"Bench.byId({number})!.text").data == text(number)
+        figures["restored_writes"] = len(self._layout.backed_up)
+        figures["missing_after_restore"] = count_missing(member, self._layout.backed_up)
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        return figures
+
+    # ------------------------------------------------------------ their parts
+
+    @contextmanager
+    def _under_load(
+        self, *, planned_elections: int = 0, is_saturated: bool = False
+    ) -> Iterator[tuple[SteadyWrites, Figures]]:
+        """Write before and during the block, and then add the figures that all faults share."""
+        term, figures, self._peak_bytes = self._members.leader().status()["term"], Figures(), 0
+        template, rate = (create, 0) if is_saturated else (self._create, self._rate)
+        with SteadyWrites(self._members, template, rate) as writes:
+            start_s = time.monotonic()
+            time.sleep(self._seconds)
+            figures["writes_before"], start_s = writes.figures(start_s), time.monotonic()
+            yield writes, figures
+            figures["seconds"] = round(time.monotonic() - start_s, 1)
+            figures["writes"] = writes.figures(start_s)
+        self._acknowledged += writes.acknowledged()
+        members = self._members.members
+        figures |= {
+            "checked_writes": len(self._acknowledged),
+            "missing": sum(count_missing(member, self._acknowledged) for member in members),
+            "unplanned_elections": self._members.leader().status()["term"]
+            - term
+            - planned_elections,
+            "out_of_memory_kills": sum(each.counter("oom_kill") for each in self._limits.values()),
+            "anonymous_mib_peak": self._peak_bytes // MIB,
         }
 
-    def _add(self) -> int:
-        """Start the timer, add the member and return the leader's commit index at that time."""
-        status, address = self._leader.status(), self._new_member.address
-        body = {
-            "op": "add_learner",
-            "member": {"id": address.id, "name": address.name},
-            "if": status["configuration"]["id"],
-        }
-        self._times.clear()
-        self._start_s = time.monotonic()
-        response = self._leader.admin("/cluster/membership", body)
-        assert response.status == 200, response.body
-        return int(status["commit"])
+    def _member(self, number: int) -> MemberProcess:
+        """Return a member that has not been started."""
+        limit = self._limits[number] = self._stack.enter_context(memory_limit(MEMORY_BYTES))
+        address = self._layout.addresses[number - 1]
+        member = MemberProcess(
+            address=address,
+            data_dir=self._folder / f"data-{number}",
+            arguments=serve_arguments(self._folder, self._layout.cluster_id, address),
+            operator_tls=self._folder / "tls" / "operator",
+            log=self._folder / f"member-{number}.log",
+            program=limit.program,
+        )
+        self._stack.callback(member.kill)
+        return member
 
-    def _until_caught_up(self) -> float:
-        """Wait until the member has applied the leader's commit index of the previous poll."""
-        commits = [self._leader.status()["commit"]]
+    def _command(self, *arguments: object) -> tuple[Figures, dict[str, float]]:
+        """Run a backup command under the memory limit. Return its result and when stages began."""
+        store = ("--store", f"file://{self._folder}/backups", "--backup-id", self._layout.backup_id)
+        with memory_limit(MEMORY_BYTES) as limit, (self._folder / "job.log").open("w+") as log:
+            command = (*DIE_WITH_PARENT, *limit.program, *arguments, *store, "--log-format", "json")
+            stages_s, start_s = dict[str, float](), time.monotonic()
+            with subprocess.Popen(
+                list(map(str, command)), stdout=subprocess.PIPE, stderr=log
+            ) as job:
 
-        def is_caught_up(status: dict[str, Any]) -> bool:
-            commits.append(self._leader.status()["commit"])
-            return bool(status["applied"] >= commits[-2])
+                def has_ended() -> bool:
+                    for line in Path(log.name).read_text().splitlines():
+                        if (
+                            line.endswith("}")
+                            and (event := json.loads(line)["event"]) != "progress"
+                        ):
+                            stages_s.setdefault(event, round(time.monotonic() - start_s, 1))
+                    return job.poll() is not None
 
-        return self._until(is_caught_up)
+                self._poll(has_ended)
+                output, _ = job.communicate()
+            assert job.returncode == 0, Path(log.name).read_text()[-2000:]
+        return json.loads(output), stages_s
 
-    def _until_applied(self, index: int) -> float:
-        return self._until(lambda status: status["applied"] >= index)
+    def _wait_until_caught_up(self, member: MemberProcess) -> None:
+        """Wait until a member has applied the leader's commit index of the previous poll."""
+        commits = [self._members.leader().status()["commit"]]
 
-    def _until(self, condition: Callable[[dict[str, Any]], object]) -> float:
-        """Poll until the new member's status meets `condition`. Return the seconds since `_add`."""
-        while not (self._status and condition(self._status)):
-            assert _since(self._start_s) < TIMEOUT_S, self._status
+        def is_caught_up() -> bool:
+            commits.append(self._members.leader().status()["commit"])
+            return bool(member.status().get("applied", 0) >= commits[-2])
+
+        self._poll(is_caught_up)
+
+    def _poll(self, condition: Callable[[], object]) -> None:
+        def check() -> object:
             time.sleep(POLL_INTERVAL_S)
-            self._status = self._new_member.status()
-            for name, member in (("leader", self._leader), ("new", self._new_member)):
-                self._peaks_mib[name] = max(self._peaks_mib[name], anonymous_mib(member))
-        return round(_since(self._start_s), 2)
+            used = [limit.anonymous_bytes() for limit in self._limits.values()]
+            self._peak_bytes = max(self._peak_bytes, *used)
+            return condition()
+
+        wait_until(check, "the step has ended", TIMEOUT_S)
+
+    def _create(self, number: int) -> list[object]:
+        if number % UPDATE_EVERY:
+            return create(number)
+        return [*self._update(number), "\n", *create(number)]
+
+    def _update(self, number: int) -> list[object]:
+        document = {"value": str(random.randrange(self._documents) + 1)}
+        return ["Bench.byId(", document, ")!.update({n: ", _long(number), "}).id"]
 
 
-def p99_ms(times_s: list[float]) -> float:
-    return round(sorted(times_s)[len(times_s) * 99 // 100] * 1e3, 2)
+def text(number: int) -> str:
+    """Return the text of a large document, which the database stores without compression."""
+    start = number * DOCUMENT_BYTES % (len(TEXTS) - DOCUMENT_BYTES)
+    return TEXTS[start : start + DOCUMENT_BYTES]
 
 
-def run(members: Cluster, seconds: float) -> load.LoadResult:
-    """Run the write load on the leader."""
-    address = members.leader().address
-    return load.run([(address.host, address.client_port)], CLIENTS, writes, seconds)
+def create(number: int) -> list[object]:
+    """Return the query that creates a small document with the ID `number`."""
+    id_, n = {"value": str(number)}, _long(random.randrange(10**9))
+    return ["Bench.create({id: ", id_, ", n: ", n, f', text: "{TEXT}"}}).id']
 
 
-def restart_s(member: MemberProcess, signal_number: int) -> float:
-    """Stop a member with a signal and return the seconds from its start to its first response."""
-    member.signal(signal_number)
-    member.exit_code(TIMEOUT_S)
-    start_s = time.monotonic()
-    member.start()
-    wait_until(
-        lambda: query_succeeds(member, "Bench.all().first()!.n"),
-        "the member serves reads",
-        TIMEOUT_S,
-    )
-    return _since(start_s)
+def _long(number: int) -> object:
+    return {"value": {"@long": str(number)}}
 
 
-def state_bytes(member: MemberProcess) -> int:
-    return max(path.stat().st_size for path in member.data_dir.glob("state-*/data.mdb"))
+def count_missing(member: MemberProcess, numbers: Sequence[int]) -> int:
+    """Return how many of the small documents a member does not have."""
+    query, missing = "ids.where(id => !Bench.byId(id).exists()).length", 0
+    for first in range(0, len(numbers), CHECK_BATCH):
+        ids = [str(number) for number in numbers[first : first + CHECK_BATCH]]
+        body = json.dumps({"query": query, "arguments": {"ids": ids}}).encode()
+        missing += member.post(body, TIMEOUT_S, LONG_QUERY).data
+    return missing
 
 
-def anonymous_mib(member: MemberProcess) -> int:
-    """Return the resident memory of a member that is not backed by a file."""
-    text = Path(f"/proc/{member.pid}/status").read_text()
-    return int(text.partition("RssAnon:")[2].split()[0]) // 1024
+def drop_from_page_cache(folder: Path) -> None:
+    for path in folder.rglob("*"):
+        with suppress(FileNotFoundError, IsADirectoryError), path.open("rb") as file:
+            os.fsync(file.fileno())  # dirty pages would stay
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def _since(start_s: float) -> float:
-    return time.monotonic() - start_s
-
-
-def save_result(result: dict[str, Any]) -> None:
-    RESULTS.mkdir(exist_ok=True)
-    path = RESULTS / f"{result['date'].replace(':', '')[:15]}-large-member.json"
-    path.write_text(json.dumps(result, indent=1) + "\n")
-    print(json.dumps(result, indent=1))
-    print(f"written to {path.relative_to(ROOT)}")
+def written_bytes(folder: Path) -> int:
+    """Return the bytes that have been written to the block device of a folder."""
+    device = folder.stat().st_dev
+    counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
+    return int(counters.split()[6]) * 512
 
 
 if __name__ == "__main__":

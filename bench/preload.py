@@ -1,14 +1,15 @@
 """Fast bulk load that writes directly to the LMDB state of stopped members.
 
-`bench.growth --preload` uses it. The key-value pairs are those that `Bench.create({id: n, n: n,
-text: text})` would write with one index on `n`. This is verified against the first document, which
-a query must have written. Index entries are inserted in unsorted order, so that the B-tree pages
-are as full as they would be after queries.
+The key-value pairs are those that `Bench.create({id: n, n: n, text: text})` would write with one
+index on `n`. This is verified against the first document, which a query must have written. Index
+entries are inserted in unsorted order, so that the B-tree pages are as full as they would be after
+queries.
 
 `python bench/preload.py STATE COUNT` fills one state folder with documents of `distinct_text`.
 `bench.compare` runs it with the `faunadb` package of the checkout that it measures.
 
-Note: the documents are not in the log. Use such a cluster only for benchmarks.
+Note: the documents are not in the log. The state is therefore marked as a received snapshot, after
+which the log starts again. Use such a cluster only for benchmarks.
 """
 
 import hashlib
@@ -30,6 +31,7 @@ from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
 from faunadb.disk.state_dirs import state_path
 from faunadb.model.schema import ROOT, CollectionDefinition
+from faunadb.raft.entries import EntryId, Index
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.replicated.metadata import metadata_pair, read_metadata
@@ -39,18 +41,17 @@ from support.disk.edit import edited_state
 if TYPE_CHECKING:
     from support.process.cluster import Cluster
 
-BATCH = 50_000  # documents per LMDB transaction
+BATCH_BYTES = 8 << 20  # of the texts in one LMDB transaction
+SKIPPED_ENTRIES = 1000  # more than the log of any member has beyond the preloaded state
 
 
-def preload(members: "Cluster", numbers: range, text: str) -> None:
+def preload(members: "Cluster", numbers: range, text: Callable[[int], str]) -> None:
     """Stop all members, add the documents with the given numbers, and restart the members."""
     for member in members.members:
         member.signal(signal.SIGTERM)
     assert not any(member.exit_code() for member in members.members)
-    # Use the state that is furthest behind, because every member's log can replay from there.
-    first, *others = sorted((member.data_dir for member in members.members), key=_applied)
-    with edited_state(first) as engine:
-        _write_documents(engine, numbers, lambda _: text)
+    *others, first = sorted((member.data_dir for member in members.members), key=_applied)
+    _fill(first, numbers, text)
     for other in others:
         _copy_state(first, other)
     os.sync()
@@ -70,6 +71,18 @@ def _checkpoint(data_dir: Path) -> Checkpoint:
 
 def _applied(data_dir: Path) -> int:
     return _checkpoint(data_dir).description.applied.index
+
+
+def _fill(data_dir: Path, numbers: range, text: Callable[[int], str]) -> None:
+    with edited_state(data_dir) as engine:
+        _write_documents(engine, numbers, text)
+    checkpoint = _checkpoint(data_dir)
+    term, index = checkpoint.description.applied.term, checkpoint.description.applied.index
+    applied = EntryId(term, Index(index + SKIPPED_ENTRIES))
+    description = msgspec.structs.replace(checkpoint.description, applied=applied)
+    with closing(DirectoryFiles(data_dir)) as files:
+        received = msgspec.structs.replace(checkpoint, description=description, is_received=True)
+        write_checkpoint(files, received)
 
 
 def _copy_state(source: Path, target: Path) -> None:
@@ -97,7 +110,9 @@ def _write_documents(engine: LmdbEngine, numbers: range, text: Callable[[int], s
         with engine.write() as writer:
             writer.put_many(pairs)
     total = int.from_bytes(record.state_hash) + int.from_bytes(added.digest())
-    record = msgspec.structs.replace(record, state_hash=(total % 2**128).to_bytes(16))
+    applied = (record.applied[0], record.applied_index + SKIPPED_ENTRIES)
+    state_hash = (total % 2**128).to_bytes(16)
+    record = msgspec.structs.replace(record, applied=applied, state_hash=state_hash)
     with engine.write() as writer:
         writer.put_many([metadata_pair(record)])
 
@@ -108,11 +123,14 @@ def _batches(
     """Yield batches of documents, then of index entries. Each batch covers one key range."""
     (index,) = coll.indexes
     entries_by_range = defaultdict[int, list[bytes]](list)
-    for offset in range(0, len(numbers), BATCH):
+    batch = BATCH_BYTES // len(text(1))
+    for offset in range(0, len(numbers), batch):
         documents = []
-        for n in numbers[offset : offset + BATCH]:
+        for n in numbers[offset : offset + batch]:
             key = keys.document_prefix(ROOT, coll.id, n) + suffix
-            documents.append((key, mvcc.encode_version({"n": n, "text": text(n)}, None)))
+            raw = mvcc.encode_version({"n": n, "text": text(n)}, None)
+            is_large = len(raw) >= mvcc.COMPRESSED_FROM_BYTES
+            documents.append((key, mvcc.compressed(raw) if is_large else raw))
             head = keys.terms_prefix(ROOT, index.id, [n])
             entries_by_range[head[keys.HEAD_BYTES]].append(keys.entry_prefix(head, b"", n) + suffix)
         yield documents
@@ -122,5 +140,4 @@ def _batches(
 
 
 if __name__ == "__main__":
-    with edited_state(Path(sys.argv[1]).parent) as opened:
-        _write_documents(opened, range(2, int(sys.argv[2]) + 1), distinct_text)
+    _fill(Path(sys.argv[1]).parent, range(2, int(sys.argv[2]) + 1), distinct_text)
