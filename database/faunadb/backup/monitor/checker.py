@@ -68,7 +68,7 @@ class StoreChecker:
                     break
 
     async def check(self) -> None:
-        """Check the store once. If it is unavailable, keep the windows of the last check."""
+        """Check the store once. If it is unavailable, keep the windows that were last reported."""
         status = replace(self._status())
         stretch = _stretch(status)
         try:
@@ -76,7 +76,7 @@ class StoreChecker:
             self._checked_point_ts = status.read_point_ts
         except StoreFailed as error:
             self._recovery = replace(
-                self._recovery, reason="StoreUnavailable", message=str(error), needs_backup=False
+                self.recovery(), reason="StoreUnavailable", message=str(error), needs_backup=False
             )
         self._checked_stretch = stretch
 

@@ -37,7 +37,8 @@ log = logging.getLogger(__name__)
 
 IDLE_S = 300.0  # changes to the cluster or its backups wake the loop sooner
 POLL_S = 15.0  # neither the archiver's Deployment nor its report is watched
-SETTLING_POLL_S, SETTLING_S = 2.0, 120.0  # just after the cluster has stopped being recoverable
+SETTLING_S = 120.0  # after Recoverable has changed, someone is likely to watch the status
+SETTLING_POLL_S = 2.0  # during that time, if the condition is false
 ROUTINE_WRITE_S = 60.0  # the last recoverable time advances with every report
 
 
@@ -95,8 +96,7 @@ class ArchiveReconciler(Reconciler):
             status = updated_status(observed, now, attempted=attempted)
             await self._write_status(writer, desired, status, now)
         if observed.needs_archiver and not observed.members_stopped:
-            since = find_condition(writer.status, RECOVERABLE, "False").get("lastTransitionTime")
-            return SETTLING_POLL_S if since and 0 <= now - epoch(since) < SETTLING_S else POLL_S
+            return SETTLING_POLL_S if _is_settling(writer.status, "False", now) else POLL_S
         if count is not None and not actions and writer.status == status:
             self._idle = count, now
         return POLL_S if observed.certificate_problem else IDLE_S
@@ -134,7 +134,9 @@ class ArchiveReconciler(Reconciler):
     ) -> None:
         """Write a changed status. No controller acts on these fields, so none is woken."""
         original, before = writer.resource, writer.status
-        if is_routine(before, status) and 0 <= now - self._written_at < ROUTINE_WRITE_S:
+        # An archiver that has just regained its store is still uploading the writes of the outage.
+        can_wait = is_routine(before, status) and not _is_settling(status, "True", now)
+        if can_wait and 0 <= now - self._written_at < ROUTINE_WRITE_S:
             return
         if not await writer.set_status(status):
             return
@@ -146,3 +148,9 @@ class ArchiveReconciler(Reconciler):
             self._metrics.record_resource(writer.resource)
         for event in events_for_transition(before, status):
             await writer.emit(event, names.labels(desired), now)
+
+
+def _is_settling(status: Object, value: str, now: float) -> bool:
+    """Return whether the condition Recoverable has recently become `value`."""
+    since = find_condition(status, RECOVERABLE, value).get("lastTransitionTime")
+    return bool(since) and 0 <= now - epoch(since) < SETTLING_S

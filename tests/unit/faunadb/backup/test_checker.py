@@ -79,6 +79,17 @@ def test_last_time_and_lag_follow_the_archiver_between_checks(tmp_path: Path) ->
     assert "ArchiveLagging" == archive.checker.recovery().reason
 
 
+def test_outage_keeps_the_times_that_were_archived_after_the_last_check(tmp_path: Path) -> None:
+    (tmp_path / "current").write_text("11" * 32)
+    archive = Archive(tmp_path / "store", tmp_path)
+    archive.check()
+    archive.status.archived_ts = minute(5)
+    (tmp_path / "current").unlink()
+
+    for found in (archive.check(), archive.check()):
+        assert ("StoreUnavailable", ((minute(1), minute(5)),)) == (found.reason, found.windows)
+
+
 def test_new_incarnation_and_emptied_store_need_a_backup(tmp_path: Path) -> None:
     archive = Archive(tmp_path)
     archive.status.incarnation = 2

@@ -184,12 +184,15 @@ def test_advancing_time_is_written_once_a_minute_and_wakes_no_controller() -> No
     cluster.restart_operator(changes=changes)
     cluster.env.log.clear()
 
-    for at_s in range(10, 190, 10):
+    written_s = []
+    for at_s in range(15, 300, 15):
         cluster.env.now = START + at_s
         cluster.recovery = {"reason": "", "windows": windows((-3600, at_s))}
         cluster.reconcile()
         assert not changes.record(ref, metadata["resourceVersion"], key)
-    assert 3 == cluster.env.log.count(f"status {CLUSTER}")
+        written_s += [at_s] * (cluster.env.log.count(f"status {CLUSTER}") - len(written_s))
+    just_after_becoming_recoverable = range(15, 120, 15)
+    assert [*just_after_becoming_recoverable, 165, 225, 285] == written_s
 
     cluster.recovery = {"reason": "", "windows": windows((-3600, 100))}
     cluster.reconcile()
