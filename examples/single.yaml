@@ -6,7 +6,7 @@ metadata:
 spec:
   replicas: 1
   storage:
-    size: 1Gi  # for about 200 MB of data; see docs/how-to/size-volumes.md
+    size: 1Gi  # for about 350 MB of data; see docs/how-to/size-volumes.md
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 512Mi}
