@@ -26,6 +26,7 @@ from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, iter_copy_pairs
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
 from faunadb.disk.checkpoint import Checkpointer
+from faunadb.disk.crash_marker import has_crashed
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.live_state import LiveState
 from faunadb.disk.marker_files import (
@@ -158,6 +159,11 @@ class Restorer:
             raise DirectoryTaken(
                 f"the directory already belongs to member {identity.member_id} of cluster"
                 f" {identity.cluster_id.hex()}, incarnation {identity.incarnation}"
+            )
+        if has_crashed(self._files):
+            raise DirectoryTaken(
+                "this restore has already completed in the directory, but a member has since found"
+                " damage in it; move it aside"
             )
         self._remove_restoring_marker()
         return result

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from faunadb.disk.checkpoint import Checkpoint, read_checkpoint
+from faunadb.disk.crash_marker import has_crashed
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import read_identity
 from faunadb.disk.ports import Description
@@ -98,7 +99,7 @@ def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
     newest = checkpoint.description
     configuration = _latest_configuration(scan, newest)
     return {
-        "checkpoint": _describe_checkpoint(checkpoint),
+        "checkpoint": _describe_checkpoint(checkpoint, has_failed=has_crashed(files)),
         "log": {
             "incarnation": scan.incarnation,
             "first": scan.entries[0].index if scan.entries else scan.last_index + 1,
@@ -112,13 +113,14 @@ def _describe_log(files: Files, identity: Identity) -> dict[str, Any]:
     }
 
 
-def _describe_checkpoint(checkpoint: Checkpoint) -> dict[str, Any]:
+def _describe_checkpoint(checkpoint: Checkpoint, *, has_failed: bool) -> dict[str, Any]:
     return {
         "state": state_path(checkpoint.state) if checkpoint.state else None,
         "term": checkpoint.description.applied.term,
         "index": checkpoint.description.applied.index,
         "bytes": checkpoint.image.data_bytes,
         "damaged": checkpoint.is_damaged,
+        "suspect": has_failed or checkpoint.is_suspect,
         "clean_shutdown": checkpoint.log_end is not None,
     }
 

@@ -16,6 +16,7 @@ from faunadb.backup.restore import (
     Restorer,
     RestoreResult,
 )
+from faunadb.disk.crash_marker import record_damage
 from faunadb.disk.directory import DataDirectory, ExpectedIdentity, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
@@ -237,6 +238,14 @@ def test_different_restore_does_not_overwrite_a_restored_member(change: dict[str
     other = msgspec.structs.replace(OPTIONS, **change)
     with pytest.raises(DirectoryTaken, match="member 9"):
         make_restorer(disk, SimEngines(disk), other).find_completed()
+
+
+def test_repeated_restore_does_not_report_success_for_a_damaged_member() -> None:
+    disk = SimDisk(Random(1))
+    restore(disk, SimEngines(disk))
+    record_damage(disk)
+    with pytest.raises(DirectoryTaken, match="has since found damage"):
+        make_restorer(disk, SimEngines(disk)).find_completed()
 
 
 def test_restore_does_not_overwrite_a_bootstrapped_member() -> None:
