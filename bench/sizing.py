@@ -1,63 +1,81 @@
-"""Measurement of the disk space that documents take, for `docs/how-to/size-volumes.md`.
+"""Measurement of the disk space that documents take.
 
-    make bench NAME=sizing
+    make bench NAME=sizing ARGS="[STEP ...]"
 
-Each kind of document is written to a fresh member. The result is the growth of
+    documents   the space of one version of several kinds of document
+    volume      the documents of 100 KB that a member accepts on a 2 GiB ext4 volume; needs root
+
+Each kind of document is written to a fresh member. Its size is the growth of
 `faunadb_db_size_in_use_bytes`, the figure that counts against a volume's data limit, divided by the
-number of versions written. The data limits are computed by the code that enforces them. The result
-is saved to `bench/results/sizing.json`, and the tables of the guide are rewritten from it.
+number of versions written. The results are saved in `bench/results/sizing.json`, from which
+`bench.sizing_report` writes the tables of the manual.
 """
 
+import argparse
 import json
 import re
+import subprocess
+import tempfile
 import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
+from typing import Any
 
-from faunadb.disk.space import MIB, data_limit_bytes
-from support.process.cluster import MemberProcess, cluster
-from support.texts import incompressible_text
+from faunadb.disk.space import MIB
+from support.process.cluster import MemberProcess, Response, cluster
+from support.texts import english_text, incompressible_text
 
 RESULT = Path(__file__).parent / "results" / "sizing.json"
-GUIDE = Path(__file__).parent.parent / "docs" / "how-to" / "size-volumes.md"
-VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
-FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
 INDEXES = '{byN: {terms: [{field: "n"}]}, sorted: {values: [{field: "n"}]}}'
-# The description, the length of the text field, the indexes, and the batches and their size.
-CASES = (
-    ("100 B", 100, "{}", 10, 1000),
-    ("100 B, with two indexes", 100, INDEXES, 10, 1000),
-    ("1 KB", 1000, "{}", 10, 500),
-    ("2.1 KB", 2100, "{}", 10, 200),
-    ("10 KB", 10_000, "{}", 10, 50),
-    ("100 KB", 100_000, "{}", 10, 10),
+ENGLISH, ENGLISH_BYTES = "2.1 KB of English text", 2100
+# The description, the text field of each document, the indexes, and the size of a batch.
+CASES: Sequence[tuple[str, Callable[[int], str], str, int]] = (
+    ("100 B", lambda _: incompressible_text(100), "{}", 1000),
+    ("100 B, with two indexes", lambda _: incompressible_text(100), INDEXES, 1000),
+    ("1 KB", lambda _: incompressible_text(1000), "{}", 500),
+    ("2.1 KB", lambda _: incompressible_text(2100), "{}", 200),
+    (ENGLISH, partial(english_text, ENGLISH_BYTES), "{}", 200),
+    ("10 KB", lambda _: incompressible_text(10_000), "{}", 50),
+    ("100 KB", lambda _: incompressible_text(100_000), "{}", 10),
 )
+BATCHES = 10
 SINGLE_WRITES = 1000
 MEASURED_AFTER_S = 1.5  # a member measures its disk at least once a second
+TIMEOUT_S = 120.0
+LONG_QUERY = {"x-query-timeout-ms": "60000"}
+Figures = dict[str, Any]
 
 
 def main() -> None:
-    documents = {case[0]: _bytes_per_document(*case[1:]) for case in CASES}
-    documents["10 B counter, one update for each query"] = _bytes_per_single_write()
-    limits = {
-        size: data_limit_bytes(int(size * MIB * FILE_SYSTEM_SHARE)) // MIB for size in VOLUMES_MIB
-    }
-    result = {"bytes_per_version": documents, "data_limit_mib": limits}
-    RESULT.write_text(json.dumps(result, indent=2) + "\n")
-    print(json.dumps(result, indent=2))
-    _rewrite_table("Document", [(name, f"{size:,}") for name, size in documents.items()])
-    _rewrite_table("Volume", [(_quantity(size), f"{mib:,} MiB") for size, mib in limits.items()])
+    steps = {"documents": _measure_documents, "volume": _fill_volume}
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("steps", nargs="*", metavar="STEP", help="steps to run (default: all)")
+    for step in parser.parse_args().steps or steps:
+        figures = steps[step]()
+        print(step, json.dumps(figures), flush=True)
+        RESULT.write_text(json.dumps(json.loads(RESULT.read_text()) | figures, indent=2) + "\n")
 
 
-def _bytes_per_document(text_bytes: int, indexes: str, batches: int, batch: int) -> int:
+def _measure_documents() -> Figures:
+    sizes = {case[0]: _bytes_per_document(*case[1:]) for case in CASES}
+    sizes["10 B counter, one update for each query"] = _bytes_per_single_write()
+    json_bytes = len(json.dumps({"n": 1000, "text": "x" * ENGLISH_BYTES}, separators=(",", ":")))
+    return {"bytes_per_version": sizes, "english_to_json": round(sizes[ENGLISH] / json_bytes, 2)}
+
+
+def _bytes_per_document(text: Callable[[int], str], indexes: str, batch: int) -> int:
     with cluster(1) as members:
         member = members.leader()
         assert member.query(f'Collection.create({{name: "A", indexes: {indexes}}})').data
         before = _data_bytes(member)
-        for first in range(0, batches * batch, batch):
-            create = f'A.create({{n: n, text: "{incompressible_text(text_bytes)}"}})'
-            numbers = f"Set.sequence({first}, {first + batch})"
-            assert member.query(f"{numbers}.forEach(n => {create})").data is None
-        return (_data_bytes(member) - before) // (batches * batch)
+        for first in range(0, BATCHES * batch, batch):
+            documents = [{"n": n, "text": text(n)} for n in range(first, first + batch)]
+            assert _create(member, documents).data is None
+        return (_data_bytes(member) - before) // (BATCHES * batch)
 
 
 def _bytes_per_single_write() -> int:
@@ -71,24 +89,44 @@ def _bytes_per_single_write() -> int:
         return (_data_bytes(member) - before) // SINGLE_WRITES
 
 
+def _fill_volume() -> Figures:
+    """Write until the first refusal, and count the documents that were accepted."""
+    documents, count = [{"text": incompressible_text(100_000)}] * 10, 0
+    with _ext4_volume(2048 * MIB) as volume:
+        folder = Path(tempfile.mkdtemp(dir=volume))
+        with cluster(1, folder=folder) as members:
+            member = members.leader()
+            assert member.query('Collection.create({name: "A"})').data
+            while (response := _create(member, documents)).status == 200:
+                count += len(documents)
+            assert response.body["error"]["code"] == "limit_exceeded", response.body
+            print(response.body["error"]["message"])
+    return {"mib_on_2_gib_volume": count * 100_000 // MIB}
+
+
+@contextmanager
+def _ext4_volume(size_bytes: int) -> Iterator[Path]:
+    with tempfile.NamedTemporaryFile() as image, tempfile.TemporaryDirectory() as volume:
+        image.truncate(size_bytes)
+        subprocess.run(["mkfs.ext4", "-q", image.name], check=True)
+        subprocess.run(["mount", "-o", "loop", image.name, volume], check=True)
+        try:
+            yield Path(volume)
+        finally:
+            subprocess.run(["umount", "--lazy", volume], check=True)
+
+
+def _create(member: MemberProcess, documents: Sequence[Figures]) -> Response:
+    body = {"query": "all.forEach(each => A.create(each))", "arguments": {"all": documents}}
+    return member.post(json.dumps(body).encode(), TIMEOUT_S, LONG_QUERY)
+
+
 def _data_bytes(member: MemberProcess) -> int:
     time.sleep(MEASURED_AFTER_S)
     metrics = member.admin("/metrics").body
     found = re.search(r"^faunadb_db_size_in_use_bytes (\S+)", metrics, re.MULTILINE)
     assert found is not None
     return int(float(found[1]))
-
-
-def _quantity(size_mib: int) -> str:
-    return f"`{size_mib}Mi`" if size_mib < 1024 else f"`{size_mib // 1024}Gi`"
-
-
-def _rewrite_table(heading: str, rows: list[tuple[str, str]]) -> None:
-    body = "".join(f"| {left} | {right} |\n" for left, right in rows)
-    pattern = rf"(^\| {heading} \|.*\n\|---\|---:\|\n)(?:\|.*\n)*"
-    GUIDE.write_text(
-        re.sub(pattern, lambda found: found[1] + body, GUIDE.read_text(), flags=re.MULTILINE)
-    )
 
 
 if __name__ == "__main__":

@@ -26,6 +26,14 @@ def test_page_and_charts_are_generated_from_the_result_file(report: ModuleType) 
     assert generated.charts == {path.name: path.read_text() for path in charts}
 
 
+@pytest.mark.usefixtures("report")
+def test_storage_tables_are_generated_from_the_result_files() -> None:
+    """If this fails, run `make bench NAME=sizing_report`."""
+    pages = importlib.import_module("bench.sizing_report").pages()
+
+    assert pages == {path: path.read_text() for path in pages}
+
+
 @pytest.mark.parametrize(
     ("workload", "ours", "errors", "expected"),
     [

@@ -1,0 +1,178 @@
+"""The tables of `docs/how-to/size-volumes.md` and `docs/internals/storage-design.md`.
+
+    make bench NAME=sizing_report
+
+They are written from the results of `bench.sizing`, `bench.large_member` and `bench.compare`. A
+table replaces the one that has the same first heading. The data limits are computed by the code
+that enforces them.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from bench.compare import report, results
+
+from faunadb.disk.space import MIB, data_limit_bytes
+
+RESULTS = Path(__file__).parent / "results"
+GUIDE = results.ROOT / "docs" / "how-to" / "size-volumes.md"
+DESIGN = results.ROOT / "docs" / "internals" / "storage-design.md"
+VOLUMES_MIB = (128, 256, 1024, 2048, 20 * 1024, 100 * 1024)
+FILE_SYSTEM_SHARE = 0.89  # about what ext4 leaves of a 2 GiB volume with default options
+SMALL, MEDIUM, LARGE = "100", "1024", "10240"  # the runs of `bench.large_member`, in MiB
+ESTIMATES = {"100 GiB": 100 * 1024, "1 TiB": 1024 * 1024}
+STEPS = {
+    "failover": "Leader killed",
+    "replace": "Member replaced",
+    "backup": "Backup",
+    "restore": "Restore",
+}
+NOT_MEASURED = "not measured"
+Row = Sequence[str]
+
+
+def pages() -> dict[Path, str]:
+    """Return the text that each page should have."""
+    sizing, large = _read("sizing.json"), _read("large-member.json")
+    compared = report.Report(results.read(RESULTS / "storage-comparison.json"))
+    sizes = [(name, f"{size:,}") for name, size in sizing["bytes_per_version"].items()]
+    tables: dict[Path, list[list[Row]]] = {
+        GUIDE: [
+            list(_limits()),
+            [("Document", "Bytes per version"), *sizes],
+            list(_times(large)),
+            list(_load(large)),
+        ],
+        DESIGN: [list(_targets(sizing, large)), list(_comparison(compared))],
+    }
+    return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}
+
+
+def _limits() -> Iterator[Row]:
+    yield "Volume", "Data limit"
+    for mib in VOLUMES_MIB:
+        limit_mib = data_limit_bytes(int(mib * MIB * FILE_SYSTEM_SHARE)) // MIB
+        yield f"`{mib}Mi`" if mib < 1024 else f"`{mib // 1024}Gi`", f"{limit_mib:,} MiB"
+
+
+def _times(large: dict[str, Any]) -> Iterator[Row]:
+    yield "Operation", "Tested size", "Measured", *(f"{name}, estimated" for name in ESTIMATES)
+    for title, step, path, is_proportional in (
+        ("Start after a power loss", "power-loss", ["seconds"], False),
+        ("Write pause after a leader kill", "failover", ["writes", "longest_pause_s"], False),
+        ("Replace a member", "replace", ["seconds"], True),
+        ("Back up and read the backup back", "backup", ["seconds"], True),
+        ("Restore until the first member serves", "restore", ["seconds"], True),
+    ):
+        if tested_mib := _largest_mib(large, step):
+            seconds = _find(large, str(tested_mib), step, *path)
+            scales = (mib / tested_mib if is_proportional else 1 for mib in ESTIMATES.values())
+            estimates = (_duration(seconds * scale) for scale in scales)
+            yield title, _size(tested_mib), _duration(seconds), *estimates
+
+
+def _largest_mib(large: dict[str, Any], step: str) -> int:
+    """Return the largest size at which a step was measured, or 0."""
+    return max((int(mib) for mib, run in large.items() if step in run), default=0)
+
+
+def _size(mib: int) -> str:
+    return f"{mib} MiB" if mib < 1024 else f"{mib / 1024:g} GiB"
+
+
+def _load(large: dict[str, Any]) -> Iterator[Row]:
+    columns = {
+        "Writes a second": ("writes_before", "per_second"),
+        "Acknowledged": ("writes", "acknowledged"),
+        "Failed": ("writes", "failed"),
+        "Lost": ("missing",),
+        "p99 before, ms": ("writes_before", "p99_ms"),
+        "p99 meanwhile, ms": ("writes", "p99_ms"),
+        "Unplanned elections": ("unplanned_elections",),
+        "Most memory without the page cache, MiB": ("anonymous_mib_peak",),
+    }
+    yield "Step", "Tested size", *columns
+    for step, title in STEPS.items():
+        if mib := _largest_mib(large, step):
+            figures = (_find(large, str(mib), step, *path) for path in columns.values())
+            yield title, _size(mib), *(f"{each:,}" for each in figures)
+
+
+def _targets(sizing: dict[str, Any], large: dict[str, Any]) -> Iterator[Row]:
+    yield "Measure", "Figures", "Result", "Target", "Outcome"
+    mib = sizing.get("mib_on_2_gib_volume")
+    yield "100 KB documents on a 2 GiB volume, MiB", "", *_judged(mib, 1200, at_least=True)
+    yield "State against JSON, 2 KB of English", "", *_judged(sizing.get("english_to_json"), 1)
+    starts = [_find(large, size, "power-loss", "seconds") for size in (LARGE, SMALL)]
+    yield "Start after a power loss, 10 GiB against 100 MiB", *_compared(starts, "s")
+    key = "kib_per_update_and_member"
+    written = [_find(large, size, "updates", key) for size in (LARGE, MEDIUM)]
+    yield "Disk writes for an update, 10 GiB against 1 GiB", *_compared(written, "KiB")
+    for title, size, step in (("1 GiB, full", MEDIUM, "join"), ("10 GiB, fixed", LARGE, "replace")):
+        periods = ("writes_during_snapshot", "writes_before")
+        times = [_find(large, size, step, period, "p99_ms") for period in periods]
+        yield f"Write p99 during a snapshot against before, {title} rate", *_compared(times, "ms")
+
+
+def _comparison(compared: report.Report) -> Iterator[Row]:
+    yield "New design against the old one", "Throughput", "p99 latency", "CPU time"
+    for case in (*report.BASIC, *report.FIXED_RATE):
+        ratios = [
+            report.ratio(*(compared.value(case, system, key) for system in ("faunadb", "baseline")))
+            for key in ("per_second", "p99_ms", "cpu_us")
+        ]
+        if None not in ratios:
+            title = f"{case.title}, fixed rate" if case.fixed_rate else case.title
+            yield title, *(f"{ratio:.2f}" for ratio in ratios)
+
+
+def _compared(figures: Sequence[float | None], unit: str) -> Row:
+    ratio = report.ratio(*figures)
+    if ratio is None:
+        return "", *_judged(None, 2)
+    return " and ".join(f"{each} {unit}" for each in figures), *_judged(round(ratio, 2), 2)
+
+
+def _judged(value: float | None, target: float, *, at_least: bool = False) -> Row:
+    wanted = f"at {'least' if at_least else 'most'} {target:,}"
+    if value is None:
+        return "", wanted, NOT_MEASURED
+    is_met = value >= target if at_least else value <= target
+    return f"{value:,}", wanted, "met" if is_met else "**missed**"
+
+
+def _duration(seconds: float) -> str:
+    """Return a time with two significant digits."""
+    value, unit = seconds, "s"
+    if seconds >= 100:
+        value, unit = (seconds / 60, "min") if seconds < 6000 else (seconds / 3600, "h")
+    return f"{float(f'{value:.2g}'):g} {unit}"
+
+
+def _with_tables(page: str, tables: Sequence[Sequence[Row]]) -> str:
+    for header, *rows in tables:
+        lines = ["| " + " | ".join(row) + " |\n" for row in (header, *rows)]
+        lines.insert(1, "|---|" + "---:|" * (len(header) - 1) + "\n")
+        found = re.search(rf"^\| {header[0]} \|.*\n(?:\|.*\n)*", page, re.MULTILINE)
+        assert found is not None, f"no table begins with {header[0]!r}"
+        page = page[: found.start()] + "".join(lines) + page[found.end() :]
+    return page
+
+
+def _find(figures: Any, *path: str) -> Any:
+    for key in path:
+        figures = figures and figures.get(key)
+    return None if figures == {} else figures
+
+
+def _read(name: str) -> dict[str, Any]:
+    path = RESULTS / name
+    return json.loads(path.read_text()) if path.exists() else {}
+
+
+if __name__ == "__main__":
+    for path, text in pages().items():
+        path.write_text(text)
