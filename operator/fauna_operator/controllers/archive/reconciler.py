@@ -152,5 +152,5 @@ class ArchiveReconciler(Reconciler):
 
 def _is_settling(status: Object, value: str, now: float) -> bool:
     """Return whether the condition Recoverable has recently become `value`."""
-    since = find_condition(status, RECOVERABLE, value).get("lastTransitionTime")
+    since = find_condition(status, RECOVERABLE, value).get("lastTransitionTime", "")
     return bool(since) and 0 <= now - epoch(since) < SETTLING_S
