@@ -145,7 +145,16 @@ def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
             'Database.create({name: "child"})',
         ):
             assert query(leader, text).data
-        count = fill(leader, "Big.create({n: 1, blob: blob}).id", blob=BLOB)
+        count = 0
+
+        def is_majority_full() -> bool:
+            """A full leader hands over to a member whose pages leave a little more space."""
+            nonlocal count
+            count += fill(members.leader(), "Big.create({n: 1, blob: blob}).id", blob=BLOB)
+            levels = [member.status()["disk"]["writes"] for member in members.members[:voters]]
+            return levels.count("deletes_only") > voters // 2
+
+        wait_until(is_majority_full, "a majority is full", 300)
         wait_until(lambda: members.leader().status()["writes"] == "deletes_only", "it is reported")
         wait_until(lambda: has_logged("disk_nearly_full"), "it is logged")
 
