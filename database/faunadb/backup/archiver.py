@@ -132,13 +132,14 @@ class Lag:
         self.first_commit: int | None = None  # the age of the entries up to it is unknown
 
     def record_commit(self, commit: int, now_s: float) -> None:
-        self._last_contact_s = now_s
+        """Record a commit index. Its new entries count as written just after the last contact."""
+        since_s, self._last_contact_s = self._last_contact_s, now_s
         if self.first_commit is None:
             self.first_commit = commit
         if len(self._waiting) < PENDING_MAX and (
             not self._waiting or commit > self._waiting[-1][1]
         ):
-            self._waiting.append((now_s, commit))
+            self._waiting.append((since_s, commit))
 
     def seconds(self, archived: int, now_s: float) -> float:
         while self._waiting and self._waiting[0][1] <= archived:

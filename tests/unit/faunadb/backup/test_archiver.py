@@ -446,11 +446,19 @@ def test_lag_is_the_age_of_the_oldest_unarchived_commit() -> None:
     assert 3.0 == lag.seconds(0, 3.0)
     lag.record_commit(10, 4.0)
     lag.record_commit(20, 6.0)
-    assert 3.0 == lag.seconds(9, 7.0)
-    assert 1.0 == lag.seconds(10, 7.0)
+    assert 7.0 == lag.seconds(9, 7.0)
+    assert 3.0 == lag.seconds(10, 7.0)
     assert 2.0 == lag.seconds(20, 8.0)
     lag.record_commit(20, 8.0)
     assert 0.0 == lag.seconds(20, 8.0)
+
+
+def test_commits_during_an_outage_count_as_lag_until_they_are_archived() -> None:
+    lag = Lag(0.0)
+    lag.record_commit(10, 1.0)
+    lag.record_commit(20, 201.0)
+    assert 200.0 == lag.seconds(10, 201.0)
+    assert 0.0 == lag.seconds(20, 201.0)
 
 
 def test_up_to_date_follower_is_ranked_before_the_leader() -> None:
