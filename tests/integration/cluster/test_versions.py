@@ -58,6 +58,11 @@ def test_feature_level_rises_only_after_all_members_upgrade(
         "the level rises",
     )
 
+    applied = mixed_cluster[3].status()["applied"]
+    wait_until(
+        lambda: mixed_cluster[3].status()["checkpoint"]["index"] >= applied,
+        "the level is in the checkpoint, to which a start returns",
+    )
     mixed_cluster[3].kill()
     mixed_cluster[3].environment = {}
     mixed_cluster[3].start()

@@ -49,18 +49,21 @@ def restart(members: Cluster, member: MemberProcess) -> None:
     members.wait_for_catch_up()
 
 
-def has_logged(members: Cluster, event: str) -> bool:
-    return any(f" {event} " in member.log.read_text() for member in members.members)
+def count_snapshots(members: Cluster) -> int:
+    """Count the received snapshots. A member may already have needed one to join."""
+    return sum(member.log.read_text().count(" snapshot_received ") for member in members.members)
 
 
 def test_rolling_restart_under_load_sends_no_snapshot() -> None:
     with cluster(3, programs=SHORT_LOGS) as members:
+        members.wait_for_catch_up()
+        before = count_snapshots(members)
         with load(members, clients_count=2) as running:
             for member in (*members.followers(), members.leader()):
                 restart(members, member)
                 running.wait_for_writes(10)
 
-        assert not has_logged(members, "snapshot_received")
+        assert before == count_snapshots(members)
         wait_until(
             lambda: all(member.admin("/log?from=1").status == 410 for member in members.members),
             "the logs are compacted",
@@ -71,9 +74,11 @@ def test_rolling_restart_under_load_sends_no_snapshot() -> None:
 def test_restarted_member_gets_a_snapshot_if_no_log_is_kept() -> None:
     """This is the negative control of the previous test."""
     with cluster(3, programs=SHORT_LOGS, arguments=("--log-retention-mib", "0")) as members:
+        members.wait_for_catch_up()
+        before = count_snapshots(members)
         restart(members, members.followers()[0])
 
-        assert has_logged(members, "snapshot_received")
+        assert count_snapshots(members) > before
 
 
 @contextlib.contextmanager
