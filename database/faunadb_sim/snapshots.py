@@ -1,6 +1,6 @@
-"""The simulator's driver for the shipped `SnapshotPolicy`.
+"""The simulator's driver for the shipped `StoragePolicy`.
 
-The policy makes every decision. This module plays the part of the server's `SnapshotManager` in
+The policy makes every decision. This module plays the part of the server's `StorageManager` in
 virtual time: it queues the blocking steps on a simulated snapshot thread, where they run one at a
 time, and it carries transfers over the simulated network with the product's own sender and
 receiver. A partition or a crash of either process ends a transfer.
@@ -20,7 +20,7 @@ from faunadb.disk.stream.blocks import Acceptance, Block, Offer, Position, decod
 from faunadb.disk.stream.outgoing import Transfer
 from faunadb.disk.stream.sender import BlockRead, SenderLimits, StreamAborted
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.cluster.snapshot_scheduler import CompactionStage
+from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import Member
 from faunadb.ports import Files, SpaceVerdict, WriteCost
 from faunadb.raft.core import StorageView
@@ -29,7 +29,7 @@ from faunadb.raft.events import SendSnapshot
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.server.storage.compactor import Pause, Step
 from faunadb.server.storage.log_retention import LogRetention
-from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
+from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
@@ -63,7 +63,7 @@ class Target(Protocol):
 
 
 class SimSnapshots:
-    """Implements `SnapshotService` for one process lifetime."""
+    """Implements `StorageService` for one process lifetime."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class SimSnapshots:
         self.directory = directory
         self._own, self._target, self._later = own, target, later
         self._act, self._swapped = act, swapped
-        self._policy = SnapshotPolicy(
+        self._policy = StoragePolicy(
             directory,
             files,
             log,
@@ -106,7 +106,7 @@ class SimSnapshots:
             self.directory, raft, now_s, bytes_max=self._retention_bytes
         )
 
-    # ------------------------------------------------------------ SnapshotService
+    # ------------------------------------------------------------ StorageService
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         if len(self._sends) >= SENDS_QUEUED_MAX:

@@ -173,10 +173,10 @@ MUTATIONS = (
     ),
     Mutation(
         name="log is compacted beyond the checkpoint",
-        file="server/storage/snapshot_policy.py",
+        file="server/storage/policy.py",
         old="min(applied, checkpoints.durable.description.applied.index)",
         new="applied",
-        test="tests/unit/faunadb/server/storage/test_snapshot_manager.py"
+        test="tests/unit/faunadb/server/storage/test_manager.py"
         "::test_log_is_not_compacted_beyond_the_checkpoint",
     ),
     Mutation(
@@ -352,10 +352,10 @@ MUTATIONS = (
     ),
     Mutation(
         name="log is compacted beyond a snapshot that is being installed",
-        file="server/storage/snapshot_policy.py",
+        file="server/storage/policy.py",
         old="through = min(through, Index(sent))",
         new="pass",
-        test="tests/unit/faunadb/server/storage/test_snapshot_manager.py"
+        test="tests/unit/faunadb/server/storage/test_manager.py"
         "::test_log_is_not_compacted_beyond_a_snapshot_being_sent",
     ),
     Mutation(

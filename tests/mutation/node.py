@@ -384,7 +384,7 @@ MUTATIONS = (
         file="node/coordinator.py",
         old="may_start=ticket == GRANTED",
         new="may_start=ticket is not None",
-        test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_compact_one_at_a_time",
+        test=f"{TESTS}/cluster/test_compaction_scheduler.py::test_voters_compact_one_at_a_time",
     ),
     Mutation(
         name="unapplied writes do not count against a storage quota",

@@ -12,8 +12,8 @@ from typing import NamedTuple, Protocol
 
 from faunadb.model.codec import HashPoint, RaiseFeatureLevel
 from faunadb.node.cluster.clock import ClusterClock
+from faunadb.node.cluster.compaction_scheduler import GRANTED, CompactionScheduler, CompactionStage
 from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
-from faunadb.node.cluster.snapshot_scheduler import GRANTED, CompactionScheduler, CompactionStage
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader.leadership import Leadership
@@ -61,8 +61,8 @@ class ElapsedTicks(NamedTuple):
         return (self.start - offset) // interval_ticks != (self.end - offset) // interval_ticks
 
 
-class SnapshotService(LocalDisk, Protocol):
-    """Sends and installs snapshots, and compacts. See `server/storage/snapshot_manager.py`."""
+class StorageService(LocalDisk, Protocol):
+    """Sends and installs snapshots, and compacts. See `server/storage/manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
@@ -101,7 +101,7 @@ class Coordinator:
         clock: Clock,
         cluster_clock: ClusterClock,
         disk_admission: DiskAdmission,
-        snapshots: SnapshotService,
+        snapshots: StorageService,
         rates: RateLimiter,
     ) -> None:
         self._own_id, self._core, self._state = core.member, core, state

@@ -22,7 +22,7 @@ from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission, append_cost
 from faunadb.node.cluster.readiness import Readiness, Sample
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.coordinator import Coordinator, ElapsedTicks, SnapshotService
+from faunadb.node.coordinator import Coordinator, ElapsedTicks, StorageService
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader.forwarded_writes import ForwardedWrites
 from faunadb.node.leader.leadership import Leadership
@@ -97,7 +97,7 @@ class Member:
         log: Log,
         stored_log: StoredLog,
         peers: Peers,
-        snapshots: SnapshotService,
+        snapshots: StorageService,
         clock: Clock,
         random: Random,
         saved_time: SteadyTime | None = None,

@@ -51,7 +51,7 @@ from faunadb.server.process.system import SystemClock, SystemRandom
 from faunadb.server.settings import MemberSettings
 from faunadb.server.storage.checkpoint_thread import CheckpointThread
 from faunadb.server.storage.log_retention import LogRetention, default_bytes_max
-from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
+from faunadb.server.storage.manager import StorageManager, Transfer
 from faunadb.server.storage.wal_reader import WalReaderThread
 from faunadb.server.time_keeper import TimeKeeper, current_boot_id
 from faunadb.store.keyspace.ports import KeyValue
@@ -116,7 +116,7 @@ class RunningMember:
             opener.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
         self._checkpoints = CheckpointThread(self.directory.checkpoints, self._act, self.fatal)
-        self.snapshots = self._create_snapshot_manager(transfer)
+        self.snapshots = self._create_storage_manager(transfer)
         self._time_keeper = TimeKeeper(opener.files, current_boot_id(), clock, logger)
         member = Member(
             identity=identity,
@@ -140,8 +140,8 @@ class RunningMember:
         self.collation = CollationCheck(logger)
         self.node = MemberDriver(member, clock, self.fatal, time.thread_time, flush_peers)
 
-    def _create_snapshot_manager(self, transfer: Transfer | None) -> SnapshotManager:
-        return SnapshotManager(
+    def _create_storage_manager(self, transfer: Transfer | None) -> StorageManager:
+        return StorageManager(
             self.directory,
             self.files,
             self.wal,

@@ -30,8 +30,8 @@ PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for space on a bus
 # A member whose compactions last long enough to be observed.
 SLOW_COMPACTION = f"""
 import runpy
-from faunadb.server.storage import snapshot_manager
-snapshot_manager.OLD_STATE_GRACE_S *= 6
+from faunadb.server.storage import manager
+manager.OLD_STATE_GRACE_S *= 6
 runpy.run_path({short_history.__file__!r}, run_name="__main__")
 """
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from faunadb.errors import DeadlineExceeded
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.cluster.snapshot_scheduler import CompactionStage
+from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import CANCELLED, Caller, Outcome, Query

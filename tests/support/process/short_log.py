@@ -13,7 +13,7 @@ from faunadb.cli.main import main
 from faunadb.disk import space
 from faunadb.disk.stream.sender import BlockRead
 from faunadb.server.storage import block_reader
-from faunadb.server.storage.snapshot_policy import SnapshotPolicy
+from faunadb.server.storage.policy import StoragePolicy
 
 PROGRAM = (sys.executable, "-P", __file__)
 STALL_VARIABLE = "STALL_SNAPSHOTS"
@@ -35,7 +35,7 @@ def _stall_snapshots(path: Path) -> None:
 
 
 if __name__ == "__main__":
-    defaults = SnapshotPolicy.__init__.__kwdefaults__ or {}
+    defaults = StoragePolicy.__init__.__kwdefaults__ or {}
     assert "entries_kept" in defaults
     assert hasattr(space, "SEGMENT_BYTES_MAX")
     defaults["entries_kept"], space.SEGMENT_BYTES_MAX = ENTRIES_IN_MEMORY, space.MIB

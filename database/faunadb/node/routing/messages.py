@@ -90,7 +90,7 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class CompactionTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The sender's position in the compaction queue. See `node/cluster/snapshot_scheduler.py`."""
+    """The sender's position in the compaction queue. See `node/cluster/compaction_scheduler.py`."""
 
     ticket: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 

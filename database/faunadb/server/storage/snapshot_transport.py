@@ -14,14 +14,14 @@ from faunadb.disk.stream.outgoing import Transfer
 from faunadb.errors import Corrupt
 from faunadb.net.snapshot_transfer import Outcome
 from faunadb.raft.entries import MemberId, SnapshotMeta
-from faunadb.server.storage.snapshot_manager import SnapshotManager
+from faunadb.server.storage.manager import StorageManager
 from faunadb.server.storage.transfer_log import TransferLog, TransferStep
 
 
 class OutgoingSnapshot:
     """A `BlockSource` that ends at `index_min` or later. The caller must call `close`."""
 
-    def __init__(self, manager: SnapshotManager, offer: Offer, index_min: int) -> None:
+    def __init__(self, manager: StorageManager, offer: Offer, index_min: int) -> None:
         self._manager, self._index_min = manager, index_min
         self.offer = encode(offer)
         self._transfer: Transfer | None = None
@@ -54,7 +54,7 @@ class IncomingSnapshots:
     def __init__(
         self,
         directory: DataDirectory,
-        manager: SnapshotManager,
+        manager: StorageManager,
         log: TransferLog,
         on_received: Callable[[MemberId, SnapshotMeta], bool],
     ) -> None:

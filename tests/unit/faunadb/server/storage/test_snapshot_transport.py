@@ -15,7 +15,7 @@ from faunadb.disk.stream.incoming import INCOMING
 from faunadb.net.snapshot_transfer import Outcome
 from faunadb.raft.entries import MemberId, SnapshotMeta
 from faunadb.server.process.log import Logger
-from faunadb.server.storage.snapshot_manager import SnapshotManager
+from faunadb.server.storage.manager import StorageManager
 from faunadb.server.storage.snapshot_transport import IncomingSnapshots, OutgoingSnapshot
 from faunadb.server.storage.transfer_log import TransferLog
 from support.disk.member import StoredMember
@@ -35,7 +35,7 @@ class Side:
     def __init__(self, path: Path, *, wants_snapshot: bool = True) -> None:
         self.storage = StoredMember(DirectoryFiles(path), LmdbEngines(path), Random(1))
         self.directory, self._wants_snapshot = self.storage.open(), wants_snapshot
-        self.manager: SnapshotManager = SnapshotManager(
+        self.manager: StorageManager = StorageManager(
             self.directory,
             self.storage.files,
             Mock(submit=lambda _: self.manager.end_install()),

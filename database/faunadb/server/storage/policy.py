@@ -1,8 +1,8 @@
-"""Snapshot policy: when a member compacts its log and its state, and how it installs snapshots.
+"""Storage policy: when a member compacts its log and its state, and how it installs snapshots.
 
-`SnapshotPolicy` holds the decisions and the state behind them. It is synchronous and uses no
+`StoragePolicy` holds the decisions and the state behind them. It is synchronous and uses no
 threads, event loop or clock, so the same code can run under the simulator. The driver
-(`SnapshotManager` in the server) decides where and when each step runs:
+(`StorageManager` in the server) decides where and when each step runs:
 
     compact   `tick` reports that it may start -> the steps of `compact` -> a checkpoint
               -> `remove_old`
@@ -29,7 +29,7 @@ from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, 
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
-from faunadb.node.cluster.snapshot_scheduler import CompactionStage
+from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import Files, Log, LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, SnapshotMeta
 from faunadb.raft.events import Token
@@ -49,7 +49,7 @@ SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
 
 @dataclass(frozen=True)
 class TickResult:
-    """The outcome of `SnapshotPolicy.tick`."""
+    """The outcome of `StoragePolicy.tick`."""
 
     evict_through: Index  # entries up to this index may leave the in-memory log
     may_compact: bool  # the driver should run `compact` soon, unless it is running
@@ -65,8 +65,8 @@ class Install:
     built: BuiltState | None = None
 
 
-class SnapshotPolicy:
-    """The snapshot decisions of one member, for one process lifetime.
+class StoragePolicy:
+    """The storage decisions of one member, for one process lifetime.
 
     `entries_kept` and `memory_bytes` limit the applied entries that stay in memory. They and
     `sender_limits` can be lowered for small test workloads.

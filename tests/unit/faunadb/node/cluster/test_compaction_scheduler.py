@@ -5,7 +5,7 @@ These cover safety rule 21 in docs/internals/safety.md.
 
 import pytest
 
-from faunadb.node.cluster.snapshot_scheduler import (
+from faunadb.node.cluster.compaction_scheduler import (
     EVICT_EVERY_BYTES,
     GRANTED,
     PROPAGATION_S,

@@ -1,6 +1,6 @@
 """Background tasks that send and install snapshots, and compact and scrub the state.
 
-`SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
+`StoragePolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
 steps (copying, receiving, verifying) on one dedicated thread, so they never overlap and never block
 the event loop. Snapshots are sent to one member at a time.
 
@@ -21,14 +21,14 @@ from faunadb.disk.directory import DataDirectory
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import CompactionStage
+from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import Files, Log, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot
 from faunadb.server.storage.block_reader import BlockReader
 from faunadb.server.storage.compactor import Pause
+from faunadb.server.storage.policy import SENDS_QUEUED_MAX, StoragePolicy
 from faunadb.server.storage.scrubber import Scrubber, VerifyHash
-from faunadb.server.storage.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 COMPACTION_PAUSE_S = 0.005  # after each block, because the copy shares the GIL with the event loop
@@ -43,8 +43,8 @@ class Transfer(Protocol):
     def __call__(self, request: SendSnapshot) -> Awaitable[bool]: ...
 
 
-class SnapshotManager:
-    """The server's implementation of `SnapshotService`. `run` must be running as a task.
+class StorageManager:
+    """The server's implementation of `StorageService`. `run` must be running as a task.
 
     `transfer` is None for a member without peers. `swapped` receives the new state after an
     install. `act` runs a callback in the member's context. `on_fatal` must end the process.
@@ -64,7 +64,7 @@ class SnapshotManager:
         log_memory_bytes: int = LOG_MEMORY_BYTES,
         sender_limits: SenderLimits = SenderLimits(),  # noqa: B008 - frozen
     ) -> None:
-        self.policy = SnapshotPolicy(
+        self.policy = StoragePolicy(
             directory,
             files,
             log,
@@ -89,7 +89,7 @@ class SnapshotManager:
         self._replacements = asyncio.Queue[Callable[[], Awaitable[None]]]()
         self._install_ended = asyncio.Event()
 
-    # ------------------------------------------------------------ SnapshotService
+    # ------------------------------------------------------------ StorageService
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         """Queue a transfer. `done` is called once, with whether the peer stored the snapshot."""

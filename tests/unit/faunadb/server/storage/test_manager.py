@@ -16,12 +16,12 @@ from faunadb.disk.stream.blocks import Position
 from faunadb.disk.stream.sender import SenderLimits
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import CompactionStage
+from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.ports import LogRestart, SpaceVerdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
+from faunadb.server.storage.manager import StorageManager, Transfer
 from faunadb.server.storage.scrubber import Scrubber
-from faunadb.server.storage.snapshot_manager import SnapshotManager, Transfer
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage
@@ -55,7 +55,7 @@ class FakeLog:
 
 
 class Harness:
-    """A `SnapshotManager` on one member's storage, with its callbacks recorded.
+    """A `StorageManager` on one member's storage, with its callbacks recorded.
 
     `transfer_succeeds` is the result of every transfer, or None for a manager that cannot send.
     """
@@ -81,7 +81,7 @@ class Harness:
             return bool(transfer_succeeds)
 
         chosen: Transfer | None = transfer
-        self.manager = SnapshotManager(
+        self.manager = StorageManager(
             self.directory,
             self.disk,
             self.log,
