@@ -20,8 +20,8 @@ Invariants:
   that file drops the process's POSIX locks, and its pins then look like dead readers.
 
 Note: an open reader prevents page reuse and makes the file grow (safety rule 19,
-docs/internals/safety.md). The map size is fixed at 1 TiB, because `set_mapsize` would crash readers
-in other processes.
+docs/internals/safety.md). The map size is fixed, because `set_mapsize` would crash readers in other
+processes.
 """
 
 import errno
@@ -41,11 +41,10 @@ from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan
-from faunadb.disk.ports import DATA_NAME, PACE_BYTES, StateImage, Usage
+from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
-MAP_BYTES = 1 << 40
 READERS_MAX = 512
 CACHED_READERS = 16
 META_PAGES = 2  # one for each of the last two transactions
@@ -67,6 +66,7 @@ _CORRUPTION_ERRORS = (
     lmdb.PanicError,
     lmdb.CursorFullError,  # the branch pages form a cycle
     lmdb.PageFullError,  # the header of a page misstates its free space
+    lmdb.MapFullError,  # a page misstates its length; admission keeps the file below the map size
     lmdb.IncompatibleError,  # a pair has the flags of a named database
     lmdb.BadTxnError,  # LMDB has met a damaged page earlier in this transaction
 )
@@ -75,7 +75,7 @@ _CORRUPTION_ERRORS = (
 class LmdbEngine:
     """One LMDB environment in the directory `path`. Raises `Corrupt` or OSError."""
 
-    def __init__(self, root: Path, path: str, *, map_bytes: int = MAP_BYTES) -> None:
+    def __init__(self, root: Path, path: str, *, map_bytes: int = CAPACITY_BYTES_MAX) -> None:
         self.path = path
         self._written = self._page_bytes = 0
         try:
@@ -336,7 +336,7 @@ class LmdbWriter(LmdbReader):
 class LmdbEngines:
     """Opens LMDB states under the data directory `root`."""
 
-    def __init__(self, root: Path, *, map_bytes: int = MAP_BYTES) -> None:
+    def __init__(self, root: Path, *, map_bytes: int = CAPACITY_BYTES_MAX) -> None:
         self._root, self._map_bytes = root, map_bytes
 
     def open(self, path: str) -> LmdbEngine:
@@ -617,7 +617,7 @@ def _as_corrupt(error: Exception) -> Corrupt:
 
 
 def _as_oserror(error: Exception) -> OSError:
-    full = isinstance(error, lmdb.DiskError | lmdb.MapFullError) or "No space" in str(error)
+    full = isinstance(error, lmdb.DiskError) or "No space" in str(error)
     return OSError(errno.ENOSPC if full else errno.EIO, f"state: {error}", DATA_NAME)
 
 

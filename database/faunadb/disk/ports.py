@@ -17,6 +17,7 @@ from faunadb.raft.entries import NO_ENTRY, Configuration, EntryId
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 DATA_NAME = "data.mdb"
+CAPACITY_BYTES_MAX = 2 << 40  # the size of a state's mapping; a member uses no more of its volume
 PACE_BYTES = 8 * 1024 * 1024  # step size for writing, flushing and evicting large files
 
 

@@ -25,6 +25,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from faunadb.disk.directory import BuiltState, DataDirectory
+from faunadb.disk.ports import CAPACITY_BYTES_MAX
 from faunadb.disk.space import Space, SpaceDecision, admit, last_reserve_bytes, room_needed
 from faunadb.disk.stream.outgoing import OutgoingTransfers
 from faunadb.disk.stream.sender import SenderLimits
@@ -199,7 +200,9 @@ class StoragePolicy:
         )
         log_applied = wal.removable_bytes(applied)
         free, usage = self._files.free_bytes(), directory.engine.usage()
-        capacity = free + usage.file_bytes + wal.total_bytes()
+        own_bytes = usage.file_bytes + wal.total_bytes()
+        capacity = min(free + own_bytes, CAPACITY_BYTES_MAX)
+        free = capacity - own_bytes
         if self.admission is not None and is_busy:
             # A state that is being written or deleted is missing from the sum.
             capacity = max(self.admission.space.capacity, capacity)

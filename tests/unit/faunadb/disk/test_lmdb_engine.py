@@ -215,10 +215,10 @@ def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> 
     assert (5000, 0) == (engine.usage().pairs, engine.reader_check())
 
 
-def test_full_map_raises_oserror(tmp_path: Path) -> None:
-    """LMDB's own exception types must not reach the caller."""
+def test_write_beyond_the_map_is_reported_as_damage(tmp_path: Path) -> None:
+    """Admission keeps the file smaller, so only a damaged page length leads there."""
     engine = LmdbEngines(tmp_path, map_bytes=1 << 16).open("state-1")
-    with pytest.raises(OSError, match="state"):
+    with pytest.raises(Corrupt, match="MDB_MAP_FULL"):
         _put(engine, [(b"%d" % i, bytes(4000)) for i in range(100)])
     engine.close()
 

@@ -11,6 +11,7 @@ from random import Random
 
 import pytest
 
+from faunadb.disk.ports import CAPACITY_BYTES_MAX
 from faunadb.disk.space import MIB, last_reserve_bytes
 from faunadb.disk.stream.blocks import Position
 from faunadb.disk.stream.sender import SenderLimits
@@ -185,6 +186,16 @@ def test_low_space_refuses_ordinary_writes_before_deletes() -> None:
         found.append([harness.manager.may_write(only_deletes=each) for each in (False, True)])
 
     assert [[False, True], [False, False], [True, True]] == found
+
+
+def test_data_limit_of_a_huge_volume_stays_below_the_size_of_the_mapping() -> None:
+    harness = Harness()
+    harness.disk.capacity_bytes = 8 * CAPACITY_BYTES_MAX
+    harness.tick(may_start=False)
+    admission = harness.manager.policy.admission
+    assert admission is not None
+    assert admission.space.capacity == CAPACITY_BYTES_MAX
+    assert 0 < admission.available < CAPACITY_BYTES_MAX
 
 
 def test_recent_entries_stay_in_memory() -> None:
