@@ -11,7 +11,7 @@ from functools import partial
 from faunadb.cache import code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower import lambda_code, lower
-from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name
+from faunadb.fql.compiler.scope import Scope
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.runtime.program import Program, Uses, is_read_only, uses_of, walk_nodes
@@ -19,6 +19,7 @@ from faunadb.fql.runtime.state import Compiler, LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
 from faunadb.fql.syntax.nodes import Block, Lambda, Parameter, Placeholder, ShortLambda
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_query
+from faunadb.fql.syntax.simple import THIS, placeholder_name
 from faunadb.model.schema import Schema
 
 assert STANDARD_LIBRARY

@@ -21,9 +21,7 @@ from faunadb.fql.compiler.lower_operators import lower_binary
 from faunadb.fql.compiler.scope import (
     NODES_PER_STEP,
     OBJECT_NODES,
-    THIS,
     Scope,
-    placeholder_name,
     used_names,
 )
 from faunadb.fql.executor.hints import HINTED_METHODS as HINTED_CALLS
@@ -97,6 +95,7 @@ from faunadb.fql.syntax.nodes import (
     Variable,
 )
 from faunadb.fql.syntax.nodes import Lambda as LambdaNode
+from faunadb.fql.syntax.simple import THIS, describe, placeholder_name
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.schema import USER_COLLECTION_MIN
 
@@ -289,6 +288,9 @@ def lambda_code(
     scope.nesting.depth += 1
     run = body(scope) if callable(body) else lower(body, scope)
     scope.nesting.depth -= 1
+    term = None
+    if len(parameters) == 1 and variadic is None and not callable(body):
+        term = describe(body, parameters[0].name, captures)
     return LambdaCode(
         parameters=len(parameters),
         variadic=variadic is not None,
@@ -299,6 +301,7 @@ def lambda_code(
         text=text,
         source=scope.source,
         site=site,
+        term=term,
     )
 
 
@@ -349,6 +352,7 @@ def _project(node: Project, scope: Scope) -> Code:
 
     inside = _capture_scope(node.entries, (), scope)
     code = lambda_code((this,), None, entries, text, inside, site)
+    code.term = describe(Object(node.entries, node.span), THIS, code.captures)
     closure = _closure(code, scope)
 
     def run(rt: Runtime, frame: Frame) -> Any:

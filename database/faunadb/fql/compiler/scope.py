@@ -12,8 +12,8 @@ from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.stack_traces import NullOrigins, Site, null_origins
 from faunadb.fql.runtime.state import Code
 from faunadb.fql.syntax.nodes import Placeholder, Span, Variable
+from faunadb.fql.syntax.simple import placeholder_name
 
-THIS = "this'"  # The implicit parameter of a short lambda or a projection.
 NODES_PER_STEP = 8
 OBJECT_NODES = 2  # Added for an object or a closure, which takes more memory than other results.
 _FREE_NESTING_LEVELS = 8
@@ -38,11 +38,6 @@ class Nesting:
             self._deep_nodes += nodes
             if self._deep_nodes > _DEEP_NODES_MAX:
                 raise RecursionError
-
-
-def placeholder_name(index: int) -> str:
-    """Return the variable name of the template placeholder `index`."""
-    return f"value'{index}"
 
 
 class Scope:

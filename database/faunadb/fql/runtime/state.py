@@ -28,6 +28,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
+from faunadb.fql.syntax.simple import Term
 from faunadb.model.codec import PasswordCheck
 from faunadb.model.schema import CollectionDefinition, FunctionDefinition, Schema, SystemCollection
 from faunadb.model.values import Ref
@@ -215,11 +216,13 @@ class LambdaCode:
 
     `text` returns the source code to embed in a cursor. `site` is the call that received the lambda
     as an argument. Sets run their callbacks lazily, so errors are reported at `site` instead of at
-    the code that reads the set. `steps` is the cost of one call.
+    the code that reads the set. `steps` is the cost of one call. `term` describes the body of a
+    function of one argument, and is None for other functions.
     """
 
     __slots__ = (
-        "body", "captures", "lets", "parameters", "site", "source", "steps", "text", "variadic",
+        "body", "captures", "lets", "parameters", "site", "source", "steps", "term", "text",
+        "variadic",
     )  # fmt: skip
 
     def __init__(
@@ -234,6 +237,7 @@ class LambdaCode:
         text: Callable[[], str],
         source: str,
         site: tuple[str, tuple[int, int]] | None = None,
+        term: Term | None = None,
     ) -> None:
         self.parameters = parameters
         self.variadic = variadic
@@ -244,6 +248,7 @@ class LambdaCode:
         self.text = text
         self.source = source
         self.site = site
+        self.term = term
 
 
 class Lambda:

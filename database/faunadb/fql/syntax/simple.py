@@ -1,0 +1,204 @@
+"""A description of the simple parts of a function of one argument, as a small tree of terms.
+
+    user => user.age >= limit && user.tags.includes("new")
+
+    Junction("&&", (Operation(">=", FieldPath(("age",)), Captured(0)),
+                    MethodCall("includes", FieldPath(("tags",)), (Constant("new"),))))
+
+The query planner reads it to choose an index, and block scans evaluate it for many documents at
+once. `LambdaCode.term` holds it. Any other expression is `Opaque`, so the simple operands of an
+`&&` remain visible next to those that are not.
+
+Note: a term describes syntax only. A name in a path may be a computed field, a built-in member
+such as `id` or `length`, or a field behind a reference. A path through null is an error.
+"""
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+
+from faunadb.fql.syntax import nodes
+from faunadb.fql.syntax.nodes import Expr, Link
+from faunadb.model.values import INT_MAX
+
+THIS = "this'"  # The implicit parameter of a short lambda or a projection.
+_LINKS_MAX = 8  # A longer chain is opaque, which limits the depth of a term.
+
+
+def placeholder_name(index: int) -> str:
+    """Return the variable name of the template placeholder `index`."""
+    return f"value'{index}"
+
+
+class FieldPath(msgspec.Struct, frozen=True, gc=False):
+    """The member `names` of the argument, or the argument itself if there are none.
+
+    `optional` holds the positions of the names that follow a `?.`.
+    """
+
+    names: tuple[str, ...] = ()
+    optional: tuple[int, ...] = ()
+
+
+class Captured(msgspec.Struct, frozen=True, gc=False):
+    """The member `names` of `Lambda.captured[slot]`: a variable, argument or template value."""
+
+    slot: int
+    names: tuple[str, ...] = ()
+
+
+class Constant(msgspec.Struct, frozen=True, gc=False):
+    """A literal. A negative number `is_negated`, because the evaluator applies `-` to it."""
+
+    value: bool | int | float | str | None
+    is_negated: bool = False
+
+
+class ArrayOf(msgspec.Struct, frozen=True, gc=False):
+    elements: "tuple[Term, ...]"
+
+
+class ObjectOf(msgspec.Struct, frozen=True, gc=False):
+    """An object literal, or the entries of a projection."""
+
+    keys: tuple[str, ...]
+    values: "tuple[Term, ...]"
+
+
+class Operation(msgspec.Struct, frozen=True, gc=False):
+    """A binary operator that evaluates both operands, such as `==`, `<` or `*`."""
+
+    operator: str
+    left: "Term"
+    right: "Term"
+
+
+class Junction(msgspec.Struct, frozen=True, gc=False):
+    """A run of `&&`, `||` or `??`, which short-circuits from the left."""
+
+    operator: str
+    operands: "tuple[Term, ...]"
+
+
+class Not(msgspec.Struct, frozen=True, gc=False):
+    operand: "Term"
+
+
+class MethodCall(msgspec.Struct, frozen=True, gc=False):
+    """`receiver.name(arguments)`, such as `includes`. With `optional`, it is `?.name(...)`.
+
+    Without `optional`, a null receiver is an error unless an earlier `?.` of the chain applied.
+    """
+
+    name: str
+    receiver: "Term"
+    arguments: "tuple[Term, ...]"
+    optional: bool = False
+
+
+class Opaque(msgspec.Struct, frozen=True, gc=False):
+    """Any other expression, including a global name. It may use the argument."""
+
+    node: Expr
+
+
+Term = (
+    FieldPath
+    | Captured
+    | Constant
+    | ArrayOf
+    | ObjectOf
+    | Operation
+    | Junction
+    | Not
+    | MethodCall
+    | Opaque
+)
+
+
+def describe(body: Expr, parameter: str, captures: Sequence[str]) -> Term:
+    """Return the term of a function's `body`. `captures` names its captured values, in order."""
+    variables: dict[str, Term] = {name: Captured(slot) for slot, name in enumerate(captures)}
+    if parameter != "_":
+        variables[parameter] = FieldPath()
+    return _term(body, variables)
+
+
+def conjuncts(term: Term) -> list[Term]:
+    """Return the terms that must all be true for `term` to be true, in the order of evaluation."""
+    if isinstance(term, Junction) and term.operator == "&&":
+        return [part for operand in term.operands for part in conjuncts(operand)]
+    return [term]
+
+
+def _term(node: Expr, variables: dict[str, Term]) -> Term:
+    def terms(parts: Iterable[Expr]) -> tuple[Term, ...]:
+        return tuple(_term(part, variables) for part in parts)
+
+    term: Term | None = None
+    match node:
+        case nodes.Literal(value):
+            term = Constant(value)
+        case nodes.This():
+            term = variables.get(THIS)
+        case nodes.Variable(name):
+            term = variables.get(name)
+        case nodes.Placeholder(index):
+            term = variables.get(placeholder_name(index))
+        case nodes.Tuple((only,)) | nodes.Block((only,)) if not isinstance(only, nodes.Let):
+            term = _term(only, variables)
+        case nodes.Array(elements):
+            term = ArrayOf(terms(elements))
+        case nodes.Object(entries):
+            term = ObjectOf(tuple(one.key for one in entries), terms(one.value for one in entries))
+        case nodes.Unary(operator, _, operand):
+            term = _unary(operator, _term(operand, variables))
+        case nodes.Binary(operator, _, left, right):
+            term = Operation(operator, *terms((left, right)))
+        case nodes.Logical(operator, operands):
+            term = Junction(operator, terms(operands))
+        case nodes.Chain(base, links):
+            term = _chain(_term(base, variables), links, variables)
+    return term or Opaque(node)
+
+
+def _unary(operator: str, operand: Term) -> Term | None:
+    match operator, operand:
+        case "!", _:
+            return Not(operand)
+        case "-", Constant(int(value) | float(value), False) if not isinstance(value, bool):
+            # Negating a Long can change its type.
+            is_long = isinstance(value, int) and abs(value) > INT_MAX
+            return None if is_long else Constant(-value, is_negated=True)
+    return None
+
+
+def _chain(term: Term, links: Sequence[Link], variables: dict[str, Term]) -> Term | None:
+    """Return the term of members and method calls on `term`, or None if it is not simple."""
+    if isinstance(term, Opaque) or (isinstance(term, FieldPath) and term.optional):
+        return None  # Parentheses end the effect of a `?.`.
+    if len(links) > _LINKS_MAX:
+        return None
+    for link in links:
+        name = _member_name(link)
+        match term, link:
+            case _, nodes.Method(call_optional=False):
+                arguments = tuple(_term(argument, variables) for argument in link.arguments)
+                term = MethodCall(link.name, term, arguments, link.optional)
+            case FieldPath(names, optional), nodes.Field() | nodes.Index() if name is not None:
+                optional += (len(names),) if link.optional else ()
+                term = FieldPath((*names, name), optional)
+            case Captured(slot, names), nodes.Field(optional=False):
+                term = Captured(slot, (*names, link.name))
+            case _:
+                return None
+    return term
+
+
+def _member_name(link: Link) -> str | None:
+    match link:
+        case nodes.Field(name):
+            return name
+        case nodes.Index((nodes.Literal(str(name)),)) if name != "length":
+            return name  # An array has `.length`, but not `["length"]`.
+    return None
