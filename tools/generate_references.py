@@ -162,7 +162,9 @@ def fql_functions() -> Iterator[str]:
                     f"`{prefix}{each}`" if each.startswith("(") else f"`{prefix}: {each}`"
                     for each in member.types
                 ]
-                text = "<br>".join(signatures) + "\n:   " + _cell(member.doc.split("\n\n")[0])
+                mark = "[Extension](#extensions). " if member.extension else ""
+                summary = _cell(member.doc.split("\n\n")[0])
+                text = "<br>".join(signatures) + f"\n:   {mark}{summary}"
                 yield re.sub(r"\$\{?(doc|coll)\}?", lambda found: found[1].title(), text)
 
 

@@ -49,7 +49,7 @@ from faunadb.fql.runtime.documents import (
 )
 from faunadb.fql.runtime.errors import null_access, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
-from faunadb.fql.runtime.registry import METHODS
+from faunadb.fql.runtime.registry import METHODS, is_extension
 from faunadb.fql.runtime.stack_traces import (
     NO_SPAN,
     NULL_IF_EMPTY,
@@ -64,7 +64,16 @@ from faunadb.fql.runtime.stack_traces import (
     with_null_origin,
     with_site,
 )
-from faunadb.fql.runtime.state import NOT_SCANNED, Code, Doc, Frame, Lambda, LambdaCode, Runtime
+from faunadb.fql.runtime.state import (
+    NOT_SCANNED,
+    Code,
+    Collection,
+    Doc,
+    Frame,
+    Lambda,
+    LambdaCode,
+    Runtime,
+)
 from faunadb.fql.syntax.nodes import (
     Array,
     At,
@@ -544,6 +553,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
     name, name_site, site = link.name, scope.site(link.name_span), scope.site(link.span)
     codes = _arguments(link, scope)
     methods_for = METHODS.get
+    resolved_kinds = (Doc, Collection) if is_extension("Collection#", name) else (Doc,)
     not_a_function = "The function `", f"`{name}`: Expected a function"
     if name in HINTED_CALLS:
         code = _with_hints(code, name, site)
@@ -573,7 +583,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
         kind = type(this)
         if this is None and name != "toString":
             raise with_site(with_null_origin(null_access(name), receiver.nulls), name_site)
-        table = methods_for(kind) if kind is not Doc else None
+        table = None if kind in resolved_kinds else methods_for(kind)
         method = table.get(name) if table is not None else None
         function = resolve(rt, this) if method is None else None
         args = []

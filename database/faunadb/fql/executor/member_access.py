@@ -1,8 +1,8 @@
 """Resolution of globals, `value.name`, `value.name(...)` and `value[key]` for each value type.
 
 A name resolves first to the built-in methods and fields of the type, and then to the value's own
-members: the fields of an object or document, or the indexes of a collection. A missing field is
-null. A missing method is an error.
+members: the fields of an object or document, or the indexes of a collection. A call that finds
+neither resolves to an extension. A missing field is null. A missing method is an error.
 
 Note: objects have no methods, so that every key is available for data.
 """
@@ -79,8 +79,8 @@ def unbound_variable(name: str) -> QueryError:
 # ---------------------------------------------------------------- access
 
 
-def find_method(this: Any, name: str) -> Method | None:
-    """Return the built-in method `name` of a value, or None."""
+def find_method(this: Any, name: str, *, extension: bool = False) -> Method | None:
+    """Return the method `name` of a value among Fauna's built-ins or the extensions, or None."""
     kind = type(this)
     if kind is Module:
         table = STATICS.get(this.name)
@@ -96,7 +96,8 @@ def find_method(this: Any, name: str) -> Method | None:
         return found
     else:
         table = METHODS.get(kind)
-    return None if table is None else table.get(name)
+    found = None if table is None else table.get(name)
+    return found if found is not None and found.is_extension == extension else None
 
 
 def get_member(rt: Runtime, this: Any, name: str) -> Any:
@@ -159,10 +160,12 @@ def resolve_callee(rt: Runtime, this: Any, name: str) -> Any:
             else BoundMethod(this, method, rt.context)
         )
     if kind is Collection:
-        index = index_method(rt, this.id, name)
-        if index is None:
+        own = index_method(rt, this.id, name) or find_method(this, name, extension=True)
+        if own is None:
             raise unknown_function(name, this.name)
-        return BoundMethod(this, index, rt.context)
+        return BoundMethod(this, own, rt.context)
+    if (method := find_method(this, name, extension=True)) is not None:
+        return BoundMethod(this, method, rt.context)
     if kind is dict:
         if name not in this:
             raise unknown_function(name, type_name(this))

@@ -12,7 +12,7 @@ from typing import Any
 
 from faunadb.fql.runtime.documents import MODULES, RESERVED_FIELDS, SYSTEM_BY_NAME
 from faunadb.fql.runtime.errors import ConstraintFailure
-from faunadb.fql.runtime.registry import FIELDS, GLOBALS, METHODS
+from faunadb.fql.runtime.registry import FIELDS, GLOBALS, METHODS, is_extension
 from faunadb.fql.runtime.state import Collection, Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.lexer import KEYWORDS
@@ -125,8 +125,9 @@ def field_failure(name: str, section: str) -> ConstraintFailure | None:
 
 
 def index_failure(name: str) -> ConstraintFailure | None:
-    """Check the name of an index, which must not shadow a built-in member of the collection."""
+    """Check the name of an index, which may shadow an extension but no other built-in member."""
     reserved = name in METHODS[Collection] or name in FIELDS[Collection] or name == "createAll"
+    reserved = reserved and not is_extension("Collection#", name)
     return _member_failure(name, "indexes", reserved=reserved)
 
 

@@ -23,6 +23,11 @@ A call checks the number of arguments first, then each argument from left to rig
 advance for one pass over its receiver and each argument that is declared as a string, bytes or an
 array. An implementation charges only for more: nested values, a larger result or slow elements.
 
+A method that Fauna does not have is declared with `extension=True`. It must not change the meaning
+of a Fauna query, so only the call `value.name(...)` finds it, and only if the value has no index of
+that name. Reading `value.name` still returns null. For the same reason, globals and the members of
+documents cannot be extensions.
+
 Note: an implementation receives converted arguments. For example, an ID arrives as an `int`, and so
 does an integral Double that is passed as an Int.
 """
@@ -265,7 +270,7 @@ class Method:
 
     __slots__ = (
         "_coerce_single", "_only", "_scans_arguments", "_scans_receiver", "effect",
-        "implementation", "name", "overloads",
+        "implementation", "is_extension", "name", "overloads",
     )  # fmt: skip
 
     def __init__(
@@ -276,7 +281,9 @@ class Method:
         run: Implementation,
         *,
         scans_receiver: bool,
+        is_extension: bool,
     ) -> None:
+        self.is_extension = is_extension
         self.name = name
         self.effect = effect
         self.overloads = overloads
@@ -422,6 +429,7 @@ class Declaration(msgspec.Struct, frozen=True):
     effect: int = PURE
     # A hidden member works at run time, but the type checker and editors do not know it.
     hidden: bool = False
+    extension: bool = False  # True if Fauna does not have the member.
 
 
 # Every built-in member by owner and name. The tables below hold the implementations.
@@ -467,18 +475,21 @@ def method(
     effect: int = PURE,
     hidden: bool = False,
     partial: bool = False,
+    extension: bool = False,
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a built-in function with one signature per overload.
 
     `effect` is the strongest effect of the function itself, not counting its callbacks. `partial`
     marks a method that uses only a part of its receiver, and charges for that part itself.
     """
+    assert not (extension and (owner in ("", "Document#", *_SYSTEM_DOCUMENTS) or name == "()"))
 
     def register(run: Function) -> Function:
         overloads = tuple(parse_signature(text) for text in signatures)
         scans = not partial and owner.endswith("#") and owner[:-1] in _TYPES_WITH_LENGTH
+        label = "apply" if name == "()" else name
         builtin = Method(
-            "apply" if name == "()" else name, effect, overloads, run, scans_receiver=scans
+            label, effect, overloads, run, scans_receiver=scans, is_extension=extension
         )
         if name == "()":
             CONSTRUCTORS[owner] = builtin
@@ -491,7 +502,8 @@ def method(
                 METHODS.setdefault(kind, {})[name] = builtin
         else:
             STATICS.setdefault(owner, {})[name] = builtin
-        _record(owner, name, signatures, inspect.getdoc(run) or "", effect=effect, hidden=hidden)
+        doc = inspect.getdoc(run) or ""
+        _record(owner, name, signatures, doc, effect=effect, hidden=hidden, extension=extension)
         return run
 
     return register
@@ -527,9 +539,16 @@ def _record(
     *,
     effect: int = PURE,
     hidden: bool = False,
+    extension: bool = False,
 ) -> None:
     types = tuple(map(_static_type, signatures))
-    DECLARATIONS.setdefault(owner, {})[name] = Declaration(types, doc, effect, hidden)
+    DECLARATIONS.setdefault(owner, {})[name] = Declaration(types, doc, effect, hidden, extension)
+
+
+def is_extension(owner: str, name: str) -> bool:
+    """Return whether `owner` has a member `name` that Fauna does not have."""
+    declaration = DECLARATIONS.get(owner, {}).get(name)
+    return declaration is not None and declaration.extension
 
 
 def register_instance(owner: str, *kinds: type) -> None:

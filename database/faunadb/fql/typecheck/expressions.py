@@ -420,21 +420,26 @@ def _link(inference: Inference, receiver: Type, link: Any, names: Names, end: in
         if member is None or member.type == NULL:
             member = Member(ANY)
         return union((calls.call(member, link, names), NULL))
-    found = calls.call(_member(inference, receiver, link.name, link.name_span, end), link, names)
+    member = _member(inference, receiver, link.name, link.name_span, end, called=True)
+    found = calls.call(member, link, names)
     if link.name in WRITES and Document("CollectionDef") in members(without_null(receiver)):
         inference.members.schema_may_change = True
     return found
 
 
-def _member(inference: Inference, receiver: Type, name: str, span: Span, end: int) -> Member:
+def _member(
+    inference: Inference, receiver: Type, name: str, span: Span, end: int, *, called: bool = False
+) -> Member:
     """Return a member, or report that it does not exist. `end` is where the receiver ends."""
-    found = inference.members.find(receiver, name)
+    found = inference.members.find(receiver, name, called=called)
     if found is not None:
         return found
     if receiver == NULL:
         hints: tuple[Hint, ...] = (
             Hint("Use the ! or ?. operator to handle the null case", (end, end), "!"),
         )
+    elif inference.members.find(receiver, name, called=True) is not None:
+        hints = (Hint(f"`{name}` is an extension, which can only be called", span),)
     else:
         hints = inference.reporter.suggestion(name, span, lambda: inference.members.names(receiver))
     text = f"Type `{error_text(receiver)}` does not have field `{name}`"

@@ -10,7 +10,7 @@ from string import Template
 from faunadb.cache import memoized, text_bytes
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
-from faunadb.fql.runtime.registry import DECLARATIONS
+from faunadb.fql.runtime.registry import DECLARATIONS, is_extension
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.parser import parse_type
 from faunadb.fql.typecheck.annotations import SYSTEM_DOCUMENTS, static_type
@@ -52,11 +52,16 @@ def built_in_global(name: str) -> Type | None:
     return Module(name, is_collection=False) if name in MODULES else built_in_member("", name)
 
 
-def built_in_member(owner: str, name: str, document: str = "") -> Type | None:
+def built_in_member(
+    owner: str, name: str, document: str = "", *, called: bool = False
+) -> Type | None:
     """Return the type of a member of a registry owner such as `String#`, or None.
 
-    `document` is the name of the receiver's document type, if it has one.
+    `document` is the name of the receiver's document type, if it has one. An extension is found
+    only if the member is `called`.
     """
+    if not called and is_extension(owner, name):
+        return None
     return _member(owner, name, document) if name in DECLARATIONS.get(owner, ()) else None
 
 

@@ -70,14 +70,14 @@ class Members:
         self._computed_type = computed_type
         self.schema_may_change = False
 
-    def find(self, receiver: Type, name: str) -> Member | None:
+    def find(self, receiver: Type, name: str, *, called: bool = False) -> Member | None:
         """Return the member `name`, or None if no value of the type has it.
 
-        The null in a union is ignored.
+        The null in a union is ignored. An extension is found only if the member is `called`.
         """
         options = [one for one in members(receiver) if one != NULL] or [NULL]
         self._types.work.charge(len(options))
-        found = [self._find(widen(one), name) for one in options]
+        found = [self._find(widen(one), name, called=called) for one in options]
         present = [one for one in found if one is not None]
         if not present:
             return None
@@ -107,7 +107,7 @@ class Members:
             return [*self._types.field_names(coll), *member_names("Document#")]
         return [*[index.name for index in coll.indexes], *member_names("Collection#")]
 
-    def _find(self, receiver: Type, name: str) -> Member | None:
+    def _find(self, receiver: Type, name: str, *, called: bool) -> Member | None:
         match receiver:
             case Record(fields=fields, rest=rest):
                 found = next((field for key, field in fields if key == name), rest)
@@ -115,30 +115,30 @@ class Members:
             case Document():
                 return self._of_document(receiver, name)
             case Module():
-                return self._of_module(receiver, name)
+                return self._of_module(receiver, name, called=called)
         if isinstance(receiver, Unknown) or receiver == NEVER:
             return Member(NEVER) if receiver == NEVER else _UNKNOWN
-        found = built_in_member(_owner(receiver), name)
+        found = built_in_member(_owner(receiver), name, called=called)
         for other in _ALSO.get(receiver.name, ()) if isinstance(receiver, Scalar) else ():
-            found = found or built_in_member(f"{other}#", name)
+            found = found or built_in_member(f"{other}#", name, called=called)
         return None if found is None else Member(found, element_of(receiver))
 
-    def _of_module(self, module: Module, name: str) -> Member | None:
+    def _of_module(self, module: Module, name: str, *, called: bool) -> Member | None:
         if module.name == "FQL":
             return Member(built_in_global(name) or ANY)
         if built_in_global(module.name) is not None:
             document = DEFINITION_TYPES.get(module.name, module.name)
-            found = built_in_member(module.name, name, document)
+            found = built_in_member(module.name, name, document, called=called)
             system_coll = module.name if document in SYSTEM_DOCUMENTS else ""
             return None if found is None else Member(found, system_coll=system_coll)
         coll = self._types.collection(module.name)
         if coll is None:
             return _UNKNOWN
-        found = built_in_member("Collection#", name, module.name)
-        if found is not None:
-            return Member(found, coll=coll)
         self._types.work.charge(len(coll.indexes) // 16)
         index = coll.index(name)
+        found = built_in_member("Collection#", name, module.name, called=called and index is None)
+        if found is not None:
+            return Member(found, coll=coll)
         if index is None:
             return _UNKNOWN if self.schema_may_change else None
         result, count = container("Set", Document(module.name)), len(index.terms)
