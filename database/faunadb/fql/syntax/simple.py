@@ -19,7 +19,6 @@ import msgspec
 
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.nodes import Expr, Link
-from faunadb.model.values import INT_MAX
 
 THIS = "this'"  # The implicit parameter of a short lambda or a projection.
 _LINKS_MAX = 8  # A longer chain is opaque, which limits the depth of a term.
@@ -48,10 +47,7 @@ class Captured(msgspec.Struct, frozen=True, gc=False):
 
 
 class Constant(msgspec.Struct, frozen=True, gc=False):
-    """A literal. A negative number `is_negated`, because the evaluator applies `-` to it."""
-
     value: bool | int | float | str | None
-    is_negated: bool = False
 
 
 class ArrayOf(msgspec.Struct, frozen=True, gc=False):
@@ -151,8 +147,8 @@ def _term(node: Expr, variables: dict[str, Term]) -> Term:
             term = ArrayOf(terms(elements))
         case nodes.Object(entries):
             term = ObjectOf(tuple(one.key for one in entries), terms(one.value for one in entries))
-        case nodes.Unary(operator, _, operand):
-            term = _unary(operator, _term(operand, variables))
+        case nodes.Unary("!", _, operand):
+            term = Not(_term(operand, variables))
         case nodes.Binary(operator, _, left, right):
             term = Operation(operator, *terms((left, right)))
         case nodes.Logical(operator, operands):
@@ -160,17 +156,6 @@ def _term(node: Expr, variables: dict[str, Term]) -> Term:
         case nodes.Chain(base, links):
             term = _chain(_term(base, variables), links, variables)
     return term or Opaque(node)
-
-
-def _unary(operator: str, operand: Term) -> Term | None:
-    match operator, operand:
-        case "!", _:
-            return Not(operand)
-        case "-", Constant(int(value) | float(value), False) if not isinstance(value, bool):
-            # Negating a Long can change its type.
-            is_long = isinstance(value, int) and abs(value) > INT_MAX
-            return None if is_long else Constant(-value, is_negated=True)
-    return None
 
 
 def _chain(term: Term, links: Sequence[Link], variables: dict[str, Term]) -> Term | None:
