@@ -7,7 +7,6 @@ Note: the `status` of an index or constraint is read-only. It is accepted if it 
 that a client can write back a definition that it has read.
 """
 
-import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -40,11 +39,6 @@ Fields = dict[str, Any]
 # Every member parses a definition on its event loop, without interruption.
 DEFINITION_PARTS_MAX = 10_000
 _BODY_CHARS_PER_PART = 100
-_MEMBER_NAME = re.compile(r"\.\s*(\w+)")
-_REGEX_METHODS = frozenset(
-    ("includesRegex", "indexOfRegex", "matches", "matchIndexes", "replaceRegex", "replaceAllRegex",
-     "splitRegex")
-)  # fmt: skip
 
 
 def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
@@ -208,26 +202,12 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
 
 
 def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
-    """Reject indexes on computed fields that would block the event loop.
-
-    Writes compile and evaluate these fields there. Neither a regular expression match nor a
-    compilation can be interrupted.
-    """
+    """Reject indexed computed fields that are too long to compile on the event loop."""
     bodies = {name: field["body"] for name, field in data.get("computed_fields", {}).items()}
     if not bodies:
         return
-    indexed: dict[Any, str] = {}
-    for text, error_path in _indexed_paths(data):
-        name = _parse_path(text, error_path)[0]
-        if name not in bodies:
-            continue
-        indexed[name] = bodies[name]
-        if not _REGEX_METHODS.isdisjoint(_MEMBER_NAME.findall(bodies[name])):
-            message = (
-                "A computed field that uses a regular expression cannot be indexed. "
-                "Store the value in the document and index that field instead."
-            )
-            yield ((error_path,), message)
+    names = (_parse_path(*path)[0] for path in _indexed_paths(data))
+    indexed: dict[Any, str] = {name: bodies[name] for name in names if name in bodies}
     if is_long("".join(indexed.values())):
         message = (
             f"The indexed computed fields ({', '.join(indexed)}) are too long. Their total length "

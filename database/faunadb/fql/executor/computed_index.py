@@ -3,10 +3,10 @@
 The field may not read, call user-defined functions, or use other computed fields, `ts` or the
 current time. An evaluation that fails is indexed as null.
 
-The store calls this on the event loop for every version that it indexes. An evaluation that is too
-expensive, such as a regular expression, which cannot be interrupted, rejects the write. Neither
-that nor a stack overflow may be indexed as null: the entry computed when the document is written
-could then differ from the one computed when it is deleted.
+The store calls this for every version that it indexes. On the event loop, an evaluation that is
+long or uses a regular expression moves its query to a worker. One that exceeds the limit of a
+worker rejects the write. Neither that nor a stack overflow may be indexed as null: the entry
+computed when the document is written could then differ from the one computed when it is deleted.
 The length of the code is limited when the index is defined (`catalog/validate_collection.py`).
 
 Note: the document is not read from a view. The code runs with a view that rejects every access.
@@ -18,16 +18,16 @@ from typing import Any, NoReturn
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.budget import STEPS_OFF_LOOP, OverBudget
+from faunadb.fql.runtime.budget import STEPS_IN_WORKER, STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.state import READ, Compiler, Context, Doc, Lambda, Runtime
 from faunadb.fql.runtime.storable import to_stored
 from faunadb.model.schema import CollectionDefinition, Document, Schema
 from faunadb.model.values import Time, Value, resolved
 
-STEPS_MAX = STEPS_OFF_LOOP * 3 // 4  # For one field of one document that is being written.
+STEPS_MAX = STEPS_IN_WORKER * 3 // 4  # For one field of one document that is being written.
 # A stored document gets a higher limit, because a later release may count slightly more steps for
 # it.
-STORED_STEPS_MAX = STEPS_OFF_LOOP
+STORED_STEPS_MAX = STEPS_IN_WORKER
 
 
 class _NoReadView:
@@ -62,13 +62,18 @@ class _NoReadView:
 
 
 def index_field_evaluator(
-    schema: Schema, compiler: Compiler
+    schema: Schema, compiler: Compiler, *, is_on_loop: bool = False
 ) -> Callable[[CollectionDefinition, str, Document, int], Value]:
-    """Return the function that the store calls to evaluate an indexed computed field."""
+    """Return the function that the store calls to evaluate an indexed computed field.
+
+    With `is_on_loop`, the function raises `OverBudget` for a field that needs a worker.
+    """
 
     def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
         field = next(field for field in coll.computed_fields if field.name == name)
         steps_max = STEPS_MAX if document.ts is None else STORED_STEPS_MAX
+        if is_on_loop:
+            steps_max = STEPS_ON_LOOP
         seen = schema
         if schema.collections.get(coll.id) is not coll:  # The definition is new or staged.
             seen = msgspec.structs.replace(
@@ -84,6 +89,8 @@ def index_field_evaluator(
         except QueryError:
             return None
         except OverBudget:
+            if is_on_loop:
+                raise
             raise QueryError(
                 "invalid_request",
                 f"Collection {coll.name} cannot index the document with id {document.id}: its "

@@ -43,6 +43,7 @@ from faunadb.node.query.caller_cache import CallerCache, WatchedView
 from faunadb.node.query.export import export_response
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import (
     PreparedQuery,
@@ -132,7 +133,7 @@ class QueryEngine:
             schema_of(ROOT),
             snapshot_ts=ts,
             generate_id=generate_id,
-            computer=_computer,
+            computer=_computer_on_loop if isinstance(reader, MeteredReader) else _computer,
             schema_of=schema_of,
             complete_through_us=complete_through_us,
             buffer=Buffer(reader, ROOT, ts, None, known_dead),
@@ -413,3 +414,7 @@ class QueryEngine:
 
 def _computer(schema: Schema) -> Compute:
     return index_field_evaluator(schema, compiler_of(schema))
+
+
+def _computer_on_loop(schema: Schema) -> Compute:
+    return index_field_evaluator(schema, compiler_of(schema), is_on_loop=True)

@@ -208,7 +208,8 @@ class _Page:
         self._has_next = False
         compiler = compiler_of(feed.schema)
         self._compiler = within_budget(compiler, feed.budget)
-        self._compute = index_field_evaluator(feed.schema, compiler)
+        is_on_loop = not feed.budget.deep
+        self._compute = index_field_evaluator(feed.schema, compiler, is_on_loop=is_on_loop)
 
     def fill(self) -> None:
         """Process changes in order until the page is full or none are left."""

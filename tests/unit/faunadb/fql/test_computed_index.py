@@ -12,17 +12,17 @@ def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget() -> None:
     store.schema(
         "update",
         """collection Text { body: String
-          compute parts = (d => d.body.split(" ").map(part => part.toLowerCase()))
+          compute parts = (d => d.body.split(" ").map(part => part.replaceRegex("I", "i")))
           index byPart { terms [mva(.parts)] } }""",
     )
     store.data(
-        'Text.create({ id: 1, body: Array.sequence(0, 500).fold("It", (s, _) => s + " is") })'
+        'Text.create({ id: 1, body: Array.sequence(0, 1500).fold("It", (s, _) => s + " is") })'
     )
     assert 1 == store.data('Text.byPart("it").count()')
 
     with pytest.raises(QueryError, match="id 2: its computed field parts takes more than"):
         store.data(
-            'Text.create({ id: 2, body: Array.sequence(0, 3000).fold("a", (s, _) => s + " b") })'
+            'Text.create({ id: 2, body: Array.sequence(0, 9500).fold("a", (s, _) => s + " b") })'
         )
     store.data("Text(1).delete()")
     assert 0 == store.data('Text.byPart("it").count()')
@@ -42,15 +42,17 @@ def test_computed_field_that_reads_the_clock_is_not_indexed() -> None:
     assert [0, 0] == store.data("[Pass.isOver(true).count(), Pass.isOver(false).count()]")
 
 
-@pytest.mark.parametrize("member", ["unique [.slug]", "index bySlug { terms [.slug] }"])
-def test_computed_field_with_a_regex_cannot_be_indexed(member: str) -> None:
-    """This also applies to unique constraints, which are backed by an index."""
-    with pytest.raises(QueryError) as caught:
-        RealStore().schema(
-            "update",
-            f"""collection Page {{ name: String
-              compute slug = (d => d.name.replaceAllRegex("[^a-z]+", "-"))
-              {member} }}""",
-        )
-    (failure,) = caught.value.constraint_failures
-    assert "cannot be indexed" in failure[1]
+def test_computed_field_with_a_regex_backs_an_index_and_a_unique_constraint() -> None:
+    store = RealStore()
+    store.schema(
+        "update",
+        """collection Post { title: String
+          compute slug = (p => p.title.toLowerCase().replaceAllRegex("[^a-z0-9]+", "-"))
+          unique [.slug]
+          index bySlug { terms [.slug] } }""",
+    )
+    store.data('Post.create({ title: "Hello, World" })')
+
+    assert ["Hello, World"] == store.data('Post.bySlug("hello-world").map(.title).toArray()')
+    with pytest.raises(QueryError, match="unique constraint"):
+        store.data('Post.create({ title: "hello world" })')

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome
+from faunadb.node.requests import FeedRequest, Outcome, Query
 from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.horizon import HISTORY_MIN_US
 from support.node.cluster import Cluster, Host, query
@@ -163,22 +163,31 @@ def test_failed_index_does_not_block_writes(one: Host) -> None:
     execute("A.byId(1)!.delete()")
 
 
-def test_regex_in_indexed_field_cannot_block_event_loop(one: Host) -> None:
-    """A regex cannot be interrupted, so the definition is rejected, or else the write is."""
-    body = "(doc) => doc.text.matches('^([a-z0-9]+)+@x$').length"
-    template = """Collection.create({{
-      name: "C",
-      computed_fields: {{ odd: {{ body: "{}" }} }},
-      indexes: {{ byOdd: {{ terms: [{{ field: ".odd" }}], values: [{{ field: "text" }}] }} }}
-    }}).name"""
-    refused = one.execute(template.format(body))
-    assert isinstance(refused, QueryResponse)
-    assert "cannot be indexed" in refused.summary
+@pytest.mark.parametrize("words", ["d.text.splitRegex(' +')", "d.text.split(' ').map(w => w + '')"])
+def test_expensive_indexed_field_is_computed_only_in_workers(one: Host, words: str) -> None:
+    """A regex cannot be interrupted, and a long text takes too many steps for the event loop."""
 
-    one.data(template.format(body.replace(".matches", "./* */matches")))
-    refused = one.execute(f"C.create({{ text: '{'a' * 60}!' }}).id")
-    assert isinstance(refused, QueryResponse)
-    assert "computed field odd takes more than" in refused.summary
+    def in_worker(request: Query) -> object:
+        outcomes = one.submit(request)
+        one.cluster.pump()
+        assert one.workers.jobs
+        run_workers(one)
+        return data(outcomes[0])
+
+    text = "a " * 3000
+    one.data(
+        f"""Collection.create({{ name: "C", computed_fields: {{
+          words: {{ body: "d => {words}.distinct()" }} }} }}).name"""
+    )
+    one.data(f"C.create({{ id: 1, text: '{text}' }}).id")
+    index = "{ byWord: { terms: [{ field: 'words', mva: true }] } }"
+    in_worker(query(f"C.definition.update({{ indexes: {index} }}).name"))
+    source = one.data("C.byWord('b').map(.id).eventSource()")
+    in_worker(query(f"C(1)!.update({{ text: '{text}b' }}).id"))
+    assert 1 == one.data("C.byWord('b').count()")
+    assert "'add'" in str(in_worker(Query(b"", feed=FeedRequest(str(source), 16))))
+    in_worker(query("C(1)!.delete()"))
+    assert 0 == one.data("C.byWord('a').count()")
 
 
 @pytest.mark.parametrize("call", ["casefold()", "casefold('NFC')"])
