@@ -21,7 +21,7 @@ import datetime as dt
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -52,6 +52,7 @@ from faunadb.backup.verify import (
 )
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
+from faunadb.disk.ports import DATA_NAME
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
@@ -153,7 +154,7 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
         created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
         fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
         manifest = _upload(options, folder, fetched, created, context)
-        (folder / "snapshot" / "data.mdb").unlink()
+        _remove_states(folder)
         if options.verify == "checksum":
             read_back(objects, manifest, progress)
         elif options.verify == "restore":
@@ -307,4 +308,14 @@ def _scratch(parent: Path | None) -> Iterator[Path]:
     if parent is not None:
         parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="faunadb-", dir=parent) as folder:
-        yield Path(folder)
+        try:
+            yield Path(folder)
+        finally:
+            _remove_states(Path(folder))
+
+
+def _remove_states(scratch: Path) -> None:
+    """Free the states in a scratch directory in steps, because a member may use the same disk."""
+    with closing(DirectoryFiles(scratch, read_only=True)) as files:
+        for state in list(scratch.rglob(DATA_NAME)):
+            files.remove(str(state.parent.relative_to(scratch)))

@@ -35,7 +35,7 @@ from faunadb.disk.marker_files import (
     read_small_file,
     replace_atomically,
 )
-from faunadb.disk.ports import Description, Engine, Engines
+from faunadb.disk.ports import Description, Engine, Engines, synced_in_steps
 from faunadb.disk.space import checkpoint_bytes
 from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import scan_log
@@ -319,7 +319,7 @@ def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) 
     )
     for pairs in base:
         metadata = metadata.with_sizes(pairs)
-        with engine.write() as writer:
+        with synced_in_steps(engine), engine.write() as writer:
             writer.put_many(pairs)
     with engine.write() as writer:
         writer.put_many([metadata_pair(metadata)])

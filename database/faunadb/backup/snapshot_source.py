@@ -22,6 +22,7 @@ import aiohttp
 
 from faunadb.backup.progress import Progress
 from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.ports import synced_in_steps
 from faunadb.disk.stream.blocks import BLOCK_BYTES_MAX, LENGTH, Block, Position, decode
 from faunadb.disk.stream.receiver import Receiver
 from faunadb.errors import Corrupt, Malformed
@@ -225,7 +226,8 @@ class _Download:
 
     def _write(self, block: Block) -> None:
         try:
-            self._receiver.add(block)
+            with synced_in_steps(self._engine):
+                self._receiver.add(block)
         except Corrupt as error:
             raise Corrupt("state_hash", f"{self._candidate.address}: {error.detail}") from error
         # The bandwidth limit leaves out the changes, or the writes could outrun the download.

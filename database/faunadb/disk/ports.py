@@ -7,8 +7,8 @@ Note: an engine's commits are not durable. After a crash, a state may be opened 
 been reverted to a checkpoint (`checkpoint.py`).
 """
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import Protocol
 
 import msgspec
@@ -94,6 +94,18 @@ class Engine(KeyValue, Protocol):
         ...
 
     def close(self) -> None: ...
+
+
+@contextmanager
+def synced_in_steps(engine: Engine) -> Iterator[None]:
+    """Surround each write of a bulk load, and sync the state after every `PACE_BYTES`.
+
+    Writing out a large file at once would stall the log of every member on the same disk.
+    """
+    steps = engine.written_bytes() // PACE_BYTES
+    yield
+    if engine.written_bytes() // PACE_BYTES > steps:
+        engine.force_sync()
 
 
 class Engines(Protocol):
