@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from faunadb.errors import Corrupt
 
 LMDB_MAJOR_VERSION = 0  # the binding also has LMDB 1.0, whose pages differ
-BATCH_BYTES = 64 * 1024  # requested from the disk at once
+BATCH_BYTES = 256 * 1024  # requested from the disk at once
 VALUE_BYTES_MAX = 64 * 1024 * 1024  # more than any transaction can write
 DEPTH_MAX = 32
 _PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets

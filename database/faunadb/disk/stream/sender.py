@@ -41,8 +41,8 @@ class StreamAborted(Exception):
 class SenderLimits(msgspec.Struct, frozen=True):
     """The limits of a sender. A part of a block ends with the pair that reaches its limit."""
 
-    pairs_bytes: int = 256 * 1024  # the next pairs of a block
-    block_bytes: int = 768 * 1024  # those pairs and the changes together
+    pairs_bytes: int = 1024 * 1024  # the next pairs of a block
+    block_bytes: int = 1536 * 1024  # those pairs and the changes together
     backlog_bytes: int = 16 * 1024 * 1024  # unsent changes, above which writes should wait
     memory_bytes: int = 96 * 1024 * 1024  # the recorded keys of all senders of a state together
 

@@ -87,7 +87,7 @@ async def transfer(leader: Side, follower: Side, blocks_max: int = -1) -> Outcom
 
 async def test_interrupted_transfer_installs_the_latest_state(tmp_path: Path) -> None:
     leader, follower = Side(tmp_path / "leader"), Side(tmp_path / "follower")
-    leader.write_large_values(12)
+    leader.write_large_values(48)
     async with running(leader, follower):
         assert await transfer(leader, follower, 2) is None
         leader.write_large_values(4)
