@@ -389,3 +389,28 @@ def test_parts_without_a_manifest_stop_only_the_restore_of_a_possible_namesake(
 
     with nullcontext() if name == "bank/ledger" else pytest.raises(TargetUnreachable):
         select(find_namesakes(objects, "shop/orders"), RestoreQuery("shop/orders"))
+
+
+def test_scratch_states_are_freed_in_steps(
+    copy: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Freeing a large file at once stalls the log of a member on the same disk."""
+    lengths: list[int] = []
+    monkeypatch.setattr("faunadb.disk.files.FREED_AT_ONCE_BYTES_MAX", 0)
+    monkeypatch.setattr("faunadb.disk.files._shrink", lambda file: lengths.append(file.size()))
+    make_backup(options(copy, tmp_path, "restore"), context(FolderObjectStore(tmp_path / "store")))
+
+    assert len([length for length in lengths if length >= copy.stat().st_size // 4]) == 2
+
+
+def test_trial_restore_is_synced_while_it_is_loaded(
+    copy: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced_bytes: list[int] = []
+    monkeypatch.setattr("faunadb.disk.ports.PACE_BYTES", 1)
+    monkeypatch.setattr(
+        LmdbEngine, "force_sync", lambda self: synced_bytes.append(self.written_bytes())
+    )
+    make_backup(options(copy, tmp_path, "restore"), context(FolderObjectStore(tmp_path / "store")))
+
+    assert synced_bytes[0] < synced_bytes[-1]
