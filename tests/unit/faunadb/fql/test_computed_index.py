@@ -15,15 +15,11 @@ def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget() -> None:
           compute parts = (d => d.body.split(" ").map(part => part.replaceRegex("I", "i")))
           index byPart { terms [mva(.parts)] } }""",
     )
-    store.data(
-        'Text.create({ id: 1, body: Array.sequence(0, 1500).fold("It", (s, _) => s + " is") })'
-    )
+    store.data(f'Text.create({{ id: 1, body: "It{" is" * 1500}" }}).id')
     assert 1 == store.data('Text.byPart("it").count()')
 
     with pytest.raises(QueryError, match="id 2: its computed field parts takes more than"):
-        store.data(
-            'Text.create({ id: 2, body: Array.sequence(0, 9500).fold("a", (s, _) => s + " b") })'
-        )
+        store.data(f'Text.create({{ id: 2, body: "a{" b" * 9500}" }}).id')
     store.data("Text(1).delete()")
     assert 0 == store.data('Text.byPart("it").count()')
 
