@@ -67,7 +67,7 @@ from faunadb.model.values import (
     resolved,
 )
 
-VERSION = 5
+VERSION = 6
 KEY_BYTES = 32
 TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _CODE_CHARS_PER_STEP = 16
@@ -353,6 +353,8 @@ class _Decoder:
         decoded = [self.decode(item) for item in fields]
         if tag == "order":
             decoded[1] = tuple((function, descending) for function, descending in decoded[1])
+        if tag == "groupBy":
+            decoded[2] = tuple(map(tuple, decoded[2]))
         if set_type in (AllSet, IndexSet):
             decoded.append(self._author(author))
         source = set_type(*decoded)

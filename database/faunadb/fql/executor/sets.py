@@ -6,7 +6,8 @@ iteration. The form of a position depends on the set:
 
     all()                              document ID
     index                              [values, document ID]
-    array, sequence, order, distinct   offset
+    array, sequence, distinct, groupBy offset
+    order                              [offset, sort keys, the source's position]
     where, map, drop                   the source's position
     take                               [elements taken, the source's position]
     flatMap                            [outer position, inner position]
@@ -20,13 +21,13 @@ Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for
 the inner sets of `flatMap`.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from operator import ge, itemgetter, le
 from typing import Any
 
 from faunadb.errors import QueryError
+from faunadb.fql.executor.aggregates import Aggregate, Column, DistinctValues, aggregate_groups
 from faunadb.fql.executor.scans import (
     INDEX_ROW_STEPS,
     CollectionScan,
@@ -34,10 +35,18 @@ from faunadb.fql.executor.scans import (
     count_rows,
     is_unrestricted,
 )
+from faunadb.fql.executor.sorting import (
+    BY_VALUE,
+    Batches,
+    Orderings,
+    first_rows,
+    keyed_rows,
+    ordered,
+    rows_after,
+)
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
 from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, READ_STEPS, ROW_STEPS
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
-from faunadb.fql.runtime.comparison import hash_key, sort_key, structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value, read_at
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
@@ -46,8 +55,7 @@ from faunadb.fql.runtime.view import DocumentRows, IndexRows
 from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
-SORT_BATCH = 256  # The elements that a sort reads before it discards those that it does not need.
-_BY_VALUE = ((None, False),)  # The orderings of `order()` without arguments.
+COLUMN_BATCH = 256  # The elements that an aggregate holds at a time.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -215,7 +223,8 @@ class ArraySet(SetValue):
     at: int | None = None
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        for offset in range(after or 0, len(self.items)):
+        start = after[0] if type(after) is list else after  # See `freeze_order`.
+        for offset in range(start or 0, len(self.items)):
             rt.charge(1)
             yield self.items[offset], offset + 1
 
@@ -416,44 +425,75 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        items = read_all(rt, self.source)
-        rt.charge(len(items) * 8)
-        items = distinct(rt, sorted(items, key=lambda item: sort_key(rt, item)))
-        for offset in range(after or 0, len(items)):
-            yield items[offset], offset + 1
+        found = DistinctValues()
+        for values in values_of(rt, self.source, None, None):
+            found.add(rt, values)
+            if len(found.values) > ELEMENTS_MAX:
+                raise _too_many_elements()
+        return ArraySet(ordered(rt, found.values, BY_VALUE, None)).elements(rt, after)
 
     def reverse(self) -> SetValue:
         return self
 
 
 @dataclass(frozen=True, slots=True)
-class OrderSet(SetValue):
-    """A set that is sorted when it is read. Each ordering is (key function or None, descending).
+class GroupSet(SetValue):
+    """An object for each result of the function `key`, sorted by that result."""
 
-    The source can have any size, because only the elements that sort first are kept. That is
-    `needed` of them if the reader has announced that it stops there (see `head`). Otherwise it is
-    16,000, and reading more raises `value_too_large`.
+    tag = "groupBy"
+    source: SetValue
+    key: Any
+    aggregates: tuple[Aggregate, ...]
+    at: int | None
+    size: int
+    backward: bool = False
+
+    def elements(self, rt: Runtime, after: Any) -> Elements:
+        functions = [self.key, *(function for _, _, function in self.aggregates)]
+        batches = columns_of(rt, self.source, functions, self.at)
+        groups = aggregate_groups(rt, self.key, self.aggregates, batches)
+        return ArraySet(groups[::-1] if self.backward else groups).elements(rt, after)
+
+    def reverse(self) -> SetValue:
+        return replace(self, backward=not self.backward)
+
+
+@dataclass(frozen=True, slots=True)
+class OrderSet(SetValue):
+    """A set that is sorted when it is read, with one pass over its source for each 16,000 elements.
+
+    If the reader has announced that it stops after `needed` elements (see `head`), a pass keeps
+    only those.
     """
 
     tag = "order"
     source: SetValue
-    orderings: tuple[tuple[Any, bool], ...]
+    orderings: Orderings
     at: int | None
     size: int
     needed: int | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        source = (item for item, _ in self.source.elements(rt, None))
-        keep = ELEMENTS_MAX + 1 if self.needed is None else min(self.needed, ELEMENTS_MAX + 1)
-        items = ordered(rt, source, self.orderings, self.at, keep)
-        for offset in range(after or 0, len(items)):
-            if offset == ELEMENTS_MAX:
-                raise _too_many_elements()
-            yield items[offset], offset + 1
+        orderings, left = self.orderings or BY_VALUE, self.needed
+
+        def read(position: Any) -> Batches:
+            return keyed_rows(rt, self.source.elements(rt, position), orderings, self.at)
+
+        while left != 0:
+            # The largest page reads one element ahead.
+            count = ELEMENTS_MAX + 1 if left is None else min(left, ELEMENTS_MAX + 1)
+            batches = read(None) if after is None else rows_after(read, orderings, *after[1:])
+            rows = first_rows(batches, orderings, count)
+            for offset, row in enumerate(rows, 1 if after is None else after[0] + 1):
+                after = [offset, row[:-2], row[-1]]
+                yield row[-2], after
+            if len(rows) < count:
+                return
+            left = None if left is None else left - count
 
     def reverse(self) -> SetValue:
         flipped = tuple(
-            (function, not descending) for function, descending in self.orderings or _BY_VALUE
+            (function, not descending) for function, descending in self.orderings or BY_VALUE
         )
         return replace(self, orderings=flipped)
 
@@ -462,7 +502,7 @@ SETS: dict[str, type[SetValue]] = {
     kind.tag: kind
     for kind in (
         AllSet, IndexSet, ArraySet, SingleSet, SequenceSet, WhereSet, MapSet, FlatMapSet,
-        ConcatSet, TakeSet, DropSet, ReverseSet, DistinctSet, OrderSet,
+        ConcatSet, TakeSet, DropSet, ReverseSet, DistinctSet, GroupSet, OrderSet,
     )
 }  # fmt: skip
 
@@ -475,8 +515,7 @@ def head(source: SetValue, count: int, after: Any = None) -> SetValue:
     A sorted set then keeps only those in memory. The result may end early, so do not store it.
     """
     if isinstance(source, OrderSet):
-        needed = (after or 0) + count
-        return replace(source, needed=min(needed, source.needed or needed))
+        return replace(source, needed=min(count, source.needed or count))
     if isinstance(source, MapSet):
         inner = head(source.source, count, after)
     elif isinstance(source, DropSet):
@@ -522,6 +561,25 @@ def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:
     for item, _ in source.elements(rt, None):
         rt.charge(1)
         yield item
+
+
+def columns_of(
+    rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None
+) -> Iterator[list[Column]]:
+    """Yield the results of each function for a batch of elements. None selects the element."""
+    elements = source.elements(rt, None)
+    while items := [item for item, _ in islice(elements, COLUMN_BATCH)]:
+        yield [
+            items if f is None else [call_set_callback(rt, f, (item,), at) for item in items]
+            for f in functions
+        ]
+
+
+def values_of(rt: Runtime, source: SetValue, function: Any, at: int | None) -> Iterator[Column]:
+    """Yield the results of `function` in batches, or the elements themselves if it is None."""
+    if function is None and type(source) is MapSet:
+        return values_of(rt, source.source, source.function, source.at)
+    return (values for (values,) in columns_of(rt, source, (function,), at))
 
 
 Page = tuple[list[Any], Any]
@@ -589,6 +647,11 @@ def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
 
 def _paginate_drop(rt: Runtime, source: DropSet, size: int, after: Any) -> Page:
     dropped = max(0, source.amount) if after is None else 0
+    while dropped > ELEMENTS_MAX:
+        items, after = page(rt, source.source, ELEMENTS_MAX, after)
+        if after is None:
+            return [], None
+        dropped -= len(items)
     items, next_after = page(rt, source.source, dropped + size, after)
     return items[dropped:], next_after
 
@@ -634,11 +697,14 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
     """Return an equivalent set in which the sorted and reversed parts are read into arrays.
 
     Their positions are offsets, which would point to other elements if the next page were sorted
-    again at a later snapshot.
+    again at a later snapshot. A sorted set of more than 16,000 elements stays as it is, and resumes
+    after the sort keys in its position, as an index does.
     """
-    if isinstance(source, OrderSet | DistinctSet | ReverseSet):
-        items = [item for item, _ in source.elements(rt, None)]
-        return ArraySet(items, source.size)
+    if isinstance(source, OrderSet):
+        items = [item for item, _ in head(source, ELEMENTS_MAX + 1).elements(rt, None)]
+        return ArraySet(items, source.size) if len(items) <= ELEMENTS_MAX else source
+    if isinstance(source, DistinctSet | GroupSet | ReverseSet):
+        return ArraySet(read_all(rt, source), source.size)
     if isinstance(source, TakeSet):
         source = replace(source, source=head(source.source, source.limit))
     rt.charge(1)
@@ -653,55 +719,3 @@ def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
         return freeze_order(rt, source)
     finally:
         rt.base_at = saved
-
-
-def ordered(
-    rt: Runtime,
-    items: Iterable[Any],
-    orderings: tuple[tuple[Any, bool], ...],
-    at: int | None,
-    keep: int | None = None,
-) -> list[Any]:
-    """Return the items in stable sorted order, or only the first `keep` of them.
-
-    Without orderings, sort by the values themselves. With `keep`, which must be positive, memory
-    does not grow with the number of items.
-    """
-    orderings = (orderings or _BY_VALUE)[::-1]  # The most significant one is applied last.
-    rows: list[tuple[Any, ...]] = []  # The sort keys of an item, followed by the item.
-
-    def sort_and_trim() -> None:
-        for column, (_, descending) in enumerate(orderings):
-            rows.sort(key=itemgetter(column), reverse=descending)
-        del rows[keep or len(rows) :]
-
-    remaining, worst = iter(items), None
-    while batch := list(islice(remaining, SORT_BATCH)):
-        rt.charge(len(batch) * 8 * len(orderings))
-        keys = [
-            [sort_key(rt, x if f is None else call_set_callback(rt, f, (x,), at)) for x in batch]
-            for f, _ in orderings
-        ]
-        found: Iterable[tuple[Any, ...]] = zip(*keys, batch, strict=True)
-        if worst is not None:  # An item that sorts after the last one kept is never needed.
-            is_candidate = le if orderings[-1][1] else ge
-            found = [row for row in found if is_candidate(worst, row[-2])]
-        rows += found
-        if keep is not None and len(rows) > keep + keep // 2:
-            sort_and_trim()
-            worst = rows[-1][-2]
-    sort_and_trim()
-    return [row[-1] for row in rows]
-
-
-def distinct(rt: Runtime, items: list[Any]) -> list[Any]:
-    """Return the items without structural duplicates, keeping the first of each."""
-    seen: dict[Any, list[Any]] = {}
-    unique = []
-    for item in items:
-        bucket = seen.setdefault(hash_key(rt, item), [])
-        rt.charge(1 + len(bucket))
-        if not any(structurally_equal(rt, item, other) for other in bucket):
-            bucket.append(item)
-            unique.append(item)
-    return unique

@@ -9,7 +9,9 @@ Note: methods that search for an element use `structurally_equal`, which differs
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from faunadb.fql.executor.sets import ArraySet, distinct, ordered
+from faunadb.fql.executor.aggregates import DistinctValues
+from faunadb.fql.executor.sets import ArraySet
+from faunadb.fql.executor.sorting import ordered
 from faunadb.fql.runtime.budget import (
     COPIED_ELEMENTS_PER_STEP,
     FORECAST_ELEMENTS,
@@ -121,7 +123,9 @@ def concat(rt: Runtime, this: Items, other: Items) -> Items:
 @method("Array#", "distinct", "() => Array<A>")
 def distinct_(rt: Runtime, this: Items) -> Items:
     """Return the elements without duplicates, keeping the first occurrence of each."""
-    return distinct(rt, this)
+    found = DistinctValues()
+    found.add(rt, this)
+    return found.values
 
 
 @method("Array#", "drop", "(amount: Int) => Array<A>", partial=True)

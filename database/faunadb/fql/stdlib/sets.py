@@ -167,7 +167,7 @@ def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
 
 @method("Set#", "distinct", "() => Set<A>")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
-    """Return the set without duplicates, for a set of at most 16,000 elements."""
+    """Return the set without duplicates. The result can have at most 16,000 elements."""
     return DistinctSet(this, rt.explicit_at, this.size)
 
 
@@ -191,8 +191,8 @@ def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
 def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
     """Sort the set by the given accessors, or by value without any.
 
-    Wrap an accessor in `desc()` for descending order. The set can have any size, but only the first
-    16,000 elements of the result can be read. Use an index to read more.
+    Wrap an accessor in `desc()` for descending order. The set can have any size. Each page reads
+    the whole set again, unless an index has the same order.
     """
     return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import scans, sets
+from faunadb.fql.executor import scans, sets, sorting
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
@@ -336,7 +336,7 @@ def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, te
 @pytest.mark.parametrize("seed", range(4))
 def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = random.Random(seed), EngineStore()
-    monkeypatch.setattr(sets, "SORT_BATCH", rng.choice([1, 3, 8]))
+    monkeypatch.setattr(sorting, "SORT_BATCH", rng.choice([1, 3, 8]))
     for _ in range(15):
         items = [[rng.randrange(4), rng.randrange(4), n] for n in range(rng.randrange(60))]
         orderings = [(column, rng.random() < 0.5) for column in range(rng.randrange(1, 3))]
@@ -385,7 +385,7 @@ def test_head_of_sorted_set_holds_few_documents(
     response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
 
     assert 200 == response.http_status
-    assert sets.SORT_BATCH <= held["peak"] <= 3 * sets.SORT_BATCH
+    assert sorting.SORT_BATCH <= held["peak"] <= 3 * sorting.SORT_BATCH
 
 
 def test_query_that_writes_can_page_through_head_of_large_sorted_set(

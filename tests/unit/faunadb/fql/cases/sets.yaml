@@ -76,8 +76,8 @@ cases:
   - {query: "Set.sequence(0, 16000).toArray().length", is: 16000}
   - {query: "Set.sequence(0, 16001).order().last()", is: 16000}
   - {query: "Set.sequence(0, 16001).order().take(16000).count()", is: 16000}
-  - {query: "Set.sequence(0, 16001).order().count()", fails: value_too_large}
-  - {query: "Set.sequence(0, 16002).order().drop(16001).first()", fails: value_too_large}
+  - {query: "Set.sequence(0, 16001).order().count()", is: 16001}
+  - {query: "Set.sequence(0, 16002).order().drop(16001).first()", is: 16001}
   - {query: "Set.sequence(0, 100000).count()", is: 100000}
   - {query: "N.all().paginate(0)", fails: invalid_bounds, message: "expected `size` to be between 1 and 16000 (inclusive), received 0"}
   - {query: "N.all().pageSize(16001)", fails: invalid_bounds}
