@@ -83,6 +83,7 @@ nav:
           - how-to/shell.md
           - how-to/console.md
           - how-to/schema.md
+          - how-to/search.md
           - how-to/access-control.md
           - how-to/databases.md
           - how-to/limit-tenants.md

@@ -16,6 +16,7 @@ import msgspec
 
 from faunadb.model.migration_steps import StoredMigration
 from faunadb.model.values import Fields, Time, Value
+from faunadb.model.words import analyzer_version
 
 
 class SystemCollection(IntEnum):
@@ -56,6 +57,13 @@ class IndexValue(msgspec.Struct, frozen=True):
     descending: bool = False
 
 
+class TextFields(msgspec.Struct, frozen=True):
+    """The fields of a text index, and the language in which their words are stemmed."""
+
+    paths: tuple[Path, ...]
+    language: str
+
+
 class IndexStatus(StrEnum):
     BUILDING = "building"
     COMPLETE = "complete"
@@ -75,11 +83,25 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     unique: bool = False  # True if the index enforces a unique constraint on `terms`.
     since_us: int = 0  # When its build finished. Its entries are incomplete before that.
     failure: str = ""  # Why its build failed.
+    text: TextFields | None = None  # Set for a text index, which has neither terms nor values.
+    analyzer: str = ""  # The `analyzer_version` of the entries of a text index.
 
     @cached_property
     def paths(self) -> tuple[Path, ...]:
-        """The paths of the terms, followed by those of the values."""
+        """The paths of the terms, followed by those of the values, or those of the text."""
+        if self.text is not None:
+            return self.text.paths
         return (*self.terms, *[item.path for item in self.values])
+
+    @cached_property
+    def argument_count(self) -> int:
+        """The required arguments of a call: the terms, or the text to search for."""
+        return len(self.terms) if self.text is None else 1
+
+    @cached_property
+    def has_other_analyzer(self) -> bool:
+        """Whether this is a text index that was built with another text analysis."""
+        return self.text is not None and self.analyzer != analyzer_version(self.text.language)
 
     @cached_property
     def descending(self) -> tuple[bool, ...]:
@@ -143,6 +165,15 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def mva_indexes(self) -> tuple[IndexDefinition, ...]:
         """The indexes in which one document can have several entries."""
         return tuple([index for index in self.indexes if any(path.mva for path in index.paths)])
+
+    @cached_property
+    def outdated_text_indexes(self) -> tuple[IndexDefinition, ...]:
+        """The maintained indexes, active or staged, whose words this process cannot reproduce."""
+        indexes = (
+            *self.maintained_indexes,
+            *(self.staged.maintained_indexes if self.staged else ()),
+        )
+        return tuple([index for index in indexes if index.has_other_analyzer])
 
     @cached_property
     def indexed_field_names(self) -> frozenset[str]:

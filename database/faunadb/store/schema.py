@@ -3,14 +3,14 @@
 A definition is a document in a system collection. The store adds internal fields to collection
 definitions, which `visible` hides from queries:
 
-    $backing   [{id, shape, status, collation, since, reason}]: the physical indexes, one per shape
+    $backing   [{id, shape, status, collation, analyzer, since, reason}]: one index per shape
     $floor     the time in microseconds before which history is gone, despite `history_days`
     $steps     [{before, steps}]: the migrations for versions older than `before`
     $staged    the fields of the staged definition, with its own $backing and $steps
 
-The shape of an index is everything that determines its entries: its terms, its values and the
-bodies of the computed fields that they use. Index definitions with the same shape share one backing
-index.
+The shape of an index is everything that determines its entries: its terms and values, or its text
+fields and language, and the bodies of the computed fields that they use. Index definitions with the
+same shape share one backing index.
 
 Note: a cached schema may come from an uncommitted entry. Clear the cache when the member loses
 leadership, because another leader may reuse the version for a different schema.
@@ -39,8 +39,10 @@ from faunadb.model.schema import (
     Path,
     Schema,
     SystemCollection,
+    TextFields,
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.model.words import DEFAULT_LANGUAGE, analyzer_version
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.ports import Reader
@@ -71,6 +73,16 @@ class Shape(msgspec.Struct, frozen=True):
     queryable: bool | None
     unique: bool
     key: bytes  # Equal for indexes that have the same entries.
+    text: TextFields | None = None
+
+    @property
+    def paths(self) -> tuple[Path, ...]:
+        return self.text.paths if self.text else (*self.terms, *(one.path for one in self.values))
+
+    @property
+    def analyzer(self) -> str:
+        """The `analyzer_version` with which a text index is built now, or "" for another index."""
+        return analyzer_version(self.text.language) if self.text else ""
 
 
 class SchemaCache:
@@ -286,6 +298,8 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         unique=shape.unique,
         since_us=since.micros if isinstance(since, Time) else 0,
         failure=backing.get("reason", ""),
+        text=shape.text,
+        analyzer=backing.get("analyzer", ""),
     )
 
 
@@ -301,7 +315,9 @@ def shapes(data: Fields) -> list[Shape]:
             )
             for value in _items(item.get("values"))
         )
-        queryable = item.get("queryable")
+        queryable, text = item.get("queryable"), None
+        if paths := tuple(map(_term, _items(item.get("text")))):
+            text = TextFields(paths, item.get("language", DEFAULT_LANGUAGE))
         found.append(
             Shape(
                 name,
@@ -309,7 +325,8 @@ def shapes(data: Fields) -> list[Shape]:
                 values,
                 queryable if isinstance(queryable, bool) else None,
                 unique=False,
-                key=shape_key(terms, values, computed),
+                key=shape_key(terms, values, computed, text),
+                text=text,
             )
         )
     for item in _items(data.get("constraints")):
@@ -328,6 +345,7 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
         "status": status.value,
         "collation": COLLATION_VERSION,
         "since": TRANSACTION_TIME,
+        **({"analyzer": shape.analyzer} if shape.text else {}),
     }
 
 
@@ -338,9 +356,14 @@ def _term(item: Any) -> Path:
 
 
 def shape_key(
-    terms: tuple[Path, ...], values: tuple[IndexValue, ...], computed: Mapping[str, str]
+    terms: tuple[Path, ...],
+    values: tuple[IndexValue, ...],
+    computed: Mapping[str, str],
+    text: TextFields | None = None,
 ) -> bytes:
     """Return the identity of an index shape. `computed` maps computed fields to their bodies."""
+    if text is not None:
+        return encode_value([text.language, shape_key(text.paths, (), computed)])
     paths = (*terms, *(value.path for value in values))
     bodies: list[Value] = [computed.get(str(path.parts[0])) for path in paths if path.parts]
     shape: list[Value] = [

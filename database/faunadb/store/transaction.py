@@ -30,6 +30,7 @@ from faunadb.model.schema import (
 from faunadb.model.values import Fields, Time, Value, resolved
 from faunadb.store.catalog.databases import NUMBER_MAX, path_definitions
 from faunadb.store.catalog.definitions import bump_schema_version
+from faunadb.store.catalog.index_backfill import retire_text_index
 from faunadb.store.catalog.writer import CatalogWriter
 from faunadb.store.documents import as_staged, decode_document, decode_version
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
@@ -38,10 +39,12 @@ from faunadb.store.indexes.entries import (
     Entry,
     IndexContext,
     affected_indexes,
+    check_analyzer,
     check_collation,
     compute_entries,
 )
-from faunadb.store.indexes.history import historical_entries
+from faunadb.store.indexes.history import historical_entries, history_unavailable
+from faunadb.store.indexes.text_search import Match, TextSearch, query_terms
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
 from faunadb.store.keyspace.mvcc import COMPRESSED, COMPRESSED_FROM_BYTES, Pair
@@ -336,6 +339,38 @@ class QueryView:
             return IndexRows(counted)  # No key is truncated.
         return IndexRows(in_order(counted, bounds, full_position, len(head), reverse=reverse))
 
+    def search(
+        self,
+        index: IndexDefinition,
+        coll: int,
+        words: list[str],
+        *,
+        prefix: bool,
+        after: Match | None,
+        at: int | None,
+        charge: Callable[[], None],
+    ) -> Iterator[Match]:
+        """Yield the matches in a text index, best first. See `View.search`."""
+        assert index.text is not None
+        check_analyzer(index)
+        past = self._historical_ts(at, coll)
+        if (self._buffer.ts if past is None else past) < index.since_us:
+            raise history_unavailable(self.schema.collections[coll], index)
+
+        def scan(start: bytes, end: bytes) -> Iterator[Pair]:
+            return self._count_bytes_read(self._live(start, end, reverse=False, past=past))
+
+        def get(key: bytes) -> bytes | None:
+            if past is not None:
+                return next((raw for _, raw in scan(key, keys.after(key))), None)
+            if (found := self._buffer.visible(key)) is None:
+                return None
+            self.bytes_read += len(found.raw)
+            return found.raw
+
+        search = TextSearch(keys.index_prefix(self.schema.scope, index.id), scan, get, charge)
+        return search.matches(query_terms(words, index.text.language, prefix=prefix), after)
+
     def _count_bytes_read(self, entries: Iterator[Pair]) -> Iterator[Pair]:
         for pair in entries:
             self.bytes_read += len(pair[0]) - keys.SUFFIX_BYTES + len(pair[1])
@@ -437,6 +472,8 @@ class QueryView:
         return True
 
     def _begin_write(self, coll: CollectionDefinition, prefix: bytes) -> WrittenDocument:
+        for index in coll.outdated_text_indexes:
+            retire_text_index(self._buffer, coll.id, index)
         state = self._written.get(prefix)
         if state is None:
             base = self._buffer.current(prefix)
@@ -465,8 +502,13 @@ class QueryView:
         context = IndexContext(self.schema.scope, coll, self._compute, self._buffer.ts, self._meter)
         for index in indexes:
             found = compute_entries(context, index, document)
-            if coll.computed_fields and document.ts is None:
-                self._check_time_independent(context, index, document, found)
+            # With a complete reader, the query commits at exactly this time or not at all.
+            if (
+                coll.computed_fields
+                and document.ts is None
+                and self._complete_through_us != context.now_us
+            ):
+                _check_time_independent(context, index, document, found)
             if index.unique and stored is not None:
                 by_index.append((index, found))
             entries |= found
@@ -476,25 +518,6 @@ class QueryView:
             migrated = as_staged(staged, document, self._meter)
             entries |= self._entries(staged, staged.maintained_indexes, migrated)
         return entries
-
-    def _check_time_independent(
-        self,
-        context: IndexContext,
-        index: IndexDefinition,
-        document: Document,
-        found: dict[bytes, Entry],
-    ) -> None:
-        """Raise `invalid_request` if the entries `found` depend on a timestamp that may change."""
-        if self._complete_through_us == context.now_us:
-            return  # With a complete reader, the query commits at exactly this time or not at all.
-        probe = msgspec.structs.replace(context, now_us=context.now_us + TIME_PROBE_OFFSET_US)
-        if _fixed_entries(found) != _fixed_entries(compute_entries(probe, index, document)):
-            raise QueryError(
-                "invalid_request",
-                f"Index {index.name} covers a computed field that depends on the transaction's "
-                "time, which is not known yet in a long-running query. Write fewer documents per "
-                "query.",
-            )
 
     # ------------------------------------------------------------ writing definitions
 
@@ -548,6 +571,20 @@ class QueryView:
             stored + stored_bytes(writes),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),
             database=self.schema.scope,
+        )
+
+
+def _check_time_independent(
+    context: IndexContext, index: IndexDefinition, document: Document, found: dict[bytes, Entry]
+) -> None:
+    """Raise `invalid_request` if the entries `found` depend on a timestamp that may change."""
+    probe = msgspec.structs.replace(context, now_us=context.now_us + TIME_PROBE_OFFSET_US)
+    if _fixed_entries(found) != _fixed_entries(compute_entries(probe, index, document)):
+        raise QueryError(
+            "invalid_request",
+            f"Index {index.name} covers a computed field that depends on the transaction's "
+            "time, which is not known yet in a long-running query. Write fewer documents per "
+            "query.",
         )
 
 

@@ -42,7 +42,7 @@ def indexed_fields(data: dict[str, Any]) -> frozenset[str]:
     """Return the top-level fields that a collection's indexes and unique constraints use."""
     parts: list[Any] = []
     for index in data.get("indexes", {}).values():
-        parts += [*(index.get("terms") or ()), *(index.get("values") or ())]
+        parts += [part for key in ("terms", "values", "text") for part in index.get(key) or ()]
     for constraint in data.get("constraints", ()):
         parts += constraint.get("unique") or ()
     paths = (part["field"] if isinstance(part, dict) else part for part in parts)

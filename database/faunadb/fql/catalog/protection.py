@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.fql.runtime.errors import ConstraintFailure
+from faunadb.model.words import DEFAULT_LANGUAGE
 
 Fields = dict[str, Any]
 FOREVER = float("inf")
@@ -55,7 +56,10 @@ def _history_days(fields: Fields) -> float:
 def _index_layouts(fields: Fields) -> list[Any]:
     """Return the terms and values of each index and unique constraint, ignoring their names."""
     layouts = [
-        (index.get("terms", []), index.get("values", []))
+        (
+            *[index.get(key, []) for key in ("terms", "values", "text")],
+            index.get("language", DEFAULT_LANGUAGE),
+        )
         for index in fields.get("indexes", {}).values()
     ]
     return layouts + [item["unique"] for item in fields.get("constraints", []) if "unique" in item]

@@ -97,6 +97,7 @@ DEFINITION_TYPES = {
             terms: Array<{ field: String, mva: Boolean | Null }> | Null,
             values: Array<{ field: String, order: "asc" | "desc" | Null,
                             mva: Boolean | Null }> | Null,
+            text: Array<{ field: String }> | Null, language: String | Null,
             queryable: Boolean | Null, status: String | Null, reason: String | Null } } | Null,
         constraints: Array<
             { check: { name: String, body: String } }

@@ -34,6 +34,7 @@ from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse_type
 from faunadb.model.field_paths import parse_path
 from faunadb.model.values import nested_values
+from faunadb.model.words import DEFAULT_LANGUAGE, LANGUAGES
 
 Fields = dict[str, Any]
 # Every member parses a definition on its event loop, without interruption.
@@ -99,7 +100,7 @@ def with_stored_paths(data: Fields) -> Fields:
 
 def _with_paths(item: Fields) -> Fields:
     return {
-        key: [*map(_stored_term, value)] if key in ("terms", "values", "unique") else value
+        key: [*map(_stored_term, value)] if key in ("terms", "values", "text", "unique") else value
         for key, value in item.items()
     }
 
@@ -188,7 +189,9 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
         path = ("indexes", name)
         yield from non_null(index_failure(name))
         terms, values = index.get("terms", []), index.get("values", [])
-        if not terms and not values:
+        if "text" in index or "language" in index:
+            yield from _check_text_index(index, path)
+        elif not terms and not values:
             text = "Union requires fields [terms], [values], or [terms, values]"
             yield ((path,), text)
         for position, term in enumerate(terms):
@@ -199,6 +202,25 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
             yield from non_null(
                 _check_index_value(value["field"], (*path, "values", position, "field"))
             )
+
+
+def _check_text_index(index: Fields, path: tuple[str | int, ...]) -> Iterator[ConstraintFailure]:
+    if index.get("terms") or index.get("values"):
+        yield (
+            (path,),
+            "A text index cannot have terms or values. Filter its results with `where`.",
+        )
+    if not index.get("text"):
+        yield ((path,), "A text index needs at least one field in `text`.")
+    if index.get("language", DEFAULT_LANGUAGE) not in LANGUAGES:
+        yield (((*path, "language"),), f"Unknown language. Use one of: {', '.join(LANGUAGES)}.")
+    for position, item in enumerate(index.get("text", [])):
+        field_path = (*path, "text", position, "field")
+        parts = _parse_path(item["field"], field_path)
+        if _is_failure(parts):
+            yield parts  # type: ignore[misc]
+        elif parts[0] in ("id", "coll", "ts", "ttl"):
+            yield ((field_path,), f"`{parts[0]}` is not a text field.")
 
 
 def _check_indexed_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
@@ -222,7 +244,7 @@ def _indexed_paths(data: Fields) -> list[tuple[str, tuple[str | int, ...]]]:
     covered: list[tuple[str, tuple[str | int, ...]]] = [
         (item["field"], ("indexes", name, part, position, "field"))
         for name, index in data.get("indexes", {}).items()
-        for part in ("terms", "values")
+        for part in ("terms", "values", "text")
         for position, item in enumerate(index.get(part, []))
     ]
     covered += [

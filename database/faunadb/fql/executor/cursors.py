@@ -28,6 +28,7 @@ from faunadb.errors import Malformed
 from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, encode_issuer
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import SETS, AllSet, IndexSet, freeze_order
 from faunadb.fql.runtime.authorization import snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
@@ -266,7 +267,7 @@ def _encode(rt: Runtime, value: Any) -> Any:
 
 def _index_id(rt: Runtime, source: SetValue) -> int | None:
     """Return the ID of a set's index, to detect a different index that has taken over its name."""
-    index = source.definition(rt) if isinstance(source, IndexSet) else None
+    index = source.definition(rt) if isinstance(source, IndexSet | SearchSet) else None
     return None if index is None else index.id
 
 
@@ -349,13 +350,13 @@ class _Decoder:
         return method if author is None else BoundMethod(this, method, self._author(author))
 
     def _set(self, tag: str, fields: list[Any], author: Any) -> SetValue:
-        set_type = SETS[tag]
+        set_type = SearchSet if tag == SearchSet.tag else SETS[tag]
         decoded = [self.decode(item) for item in fields]
         if tag == "order":
             decoded[1] = tuple((function, descending) for function, descending in decoded[1])
         if tag == "groupBy":
             decoded[2] = tuple(map(tuple, decoded[2]))
-        if set_type in (AllSet, IndexSet):
+        if set_type in (AllSet, IndexSet, SearchSet):
             decoded.append(self._author(author))
         source = set_type(*decoded)
         if isinstance(source, IndexSet):

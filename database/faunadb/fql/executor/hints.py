@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import AllSet, IndexSet, TakeSet, parts_of
 from faunadb.fql.runtime.documents import computed_field_names
 from faunadb.fql.runtime.stack_traces import Site
@@ -116,7 +117,7 @@ def _reads_database(set_value: SetValue) -> bool:
     """Return whether one of the outermost parts of a set, which may share parts, is a scan."""
     parts = [set_value]
     for part in islice(parts, _EXAMINED_PARTS_MAX):
-        if isinstance(part, AllSet | IndexSet):
+        if isinstance(part, AllSet | IndexSet | SearchSet):
             return True
         if not isinstance(part, TakeSet) or part.limit > SMALL_TAKE_MAX:
             parts += parts_of(part).values()

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from faunadb.errors import QueryError
+from faunadb.fql.executor.search import SearchSet, search_call
 from faunadb.fql.executor.sets import AllSet, IndexSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.documents import collection_name, read
@@ -23,18 +24,21 @@ from faunadb.model.values import LONG_MAX, LONG_MIN
 
 def index_call(
     rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, args: Sequence[Any]
-) -> IndexSet:
+) -> IndexSet | SearchSet:
     """Return the lazy set for an index call. `args` holds the terms and an optional range."""
-    term_count = len(index.terms)
+    term_count = index.argument_count
     if len(args) not in (term_count, term_count + 1):
         raise wrong_arity((term_count, term_count + 1), len(args))
     rt.require_effect(READ, f"`{index.name}`")
     authorize_list(rt, coll.id)
     if not index.queryable or index.status is not IndexStatus.COMPLETE:
+        reason = f" {index.failure}" if index.has_other_analyzer and not index.analyzer else ""
         raise query_error(
             "invalid_index_invocation",
-            f"The index `{coll.name}.{index.name}` is not queryable.",
+            f"The index `{coll.name}.{index.name}` is not queryable.{reason}",
         )
+    if index.text is not None:
+        return search_call(rt, coll, index, args)
     terms = []
     for number, value in enumerate(args[:term_count], 1):
         try:
@@ -77,13 +81,13 @@ class IndexMethod:
         return self.index.name
 
     def arity(self) -> tuple[tuple[int, ...], bool]:
-        term_count = len(self.index.terms)
+        term_count = self.index.argument_count
         return (term_count, term_count + 1), False
 
     def accepts(self, count: int) -> bool:
         return count in self.arity()[0]
 
-    def __call__(self, rt: Runtime, _: Any, args: Sequence[Any]) -> IndexSet:
+    def __call__(self, rt: Runtime, _: Any, args: Sequence[Any]) -> IndexSet | SearchSet:
         rt.charge(1)
         return index_call(rt, self.coll, self.index, args)
 

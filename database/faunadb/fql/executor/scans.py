@@ -16,7 +16,7 @@ Note: a covered read depends on the index entry and not on the document. That is
 validation, because a write that changes a covered field or the TTL also writes the entry.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from faunadb.fql.runtime.authorization import counts_reads, may_read_all
@@ -24,7 +24,7 @@ from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS, OverBudget
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.state import FREE_READ_BYTES, NOT_SCANNED, READ, Context, Doc, Runtime
-from faunadb.fql.runtime.view import Document, DocumentRows, IndexRows
+from faunadb.fql.runtime.view import Document, DocumentRows
 from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, Path
 from faunadb.model.values import Date, Ref, Time, Value
 
@@ -169,7 +169,7 @@ class IndexScan(_Scan):
         self._index, self._terms = index, terms
 
     def elements(
-        self, rt: Runtime, rows: IndexRows, doc_at: int | None
+        self, rt: Runtime, rows: Iterable[tuple[int, list[Any]]], doc_at: int | None
     ) -> Iterator[tuple[Doc, list[Any]]]:
         """Yield each document, which retains the read time `doc_at`, and its position."""
         coll, view, reader = self._coll, rt.view, self._reader

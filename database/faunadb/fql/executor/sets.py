@@ -21,7 +21,7 @@ Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for
 the inner sets of `flatMap`.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any
@@ -59,7 +59,7 @@ COLUMN_BATCH = 256  # The elements that an aggregate holds at a time.
 Elements = Iterator[tuple[Any, Any]]
 
 
-def _read_time(rt: Runtime, pinned: int | None) -> int | None:
+def read_time(rt: Runtime, pinned: int | None) -> int | None:
     """Return the time at which to read a set that was created with the time `pinned`."""
     if pinned is not None:
         return pinned
@@ -103,7 +103,7 @@ class AllSet(SetValue):
             raise invalid_effect("Reading a set", READ, rt.effect_scope)
         if self.coll >= 1024 and self.coll not in rt.schema.collections:
             raise invalid_cursor()
-        at = _read_time(rt, self.at)
+        at = read_time(rt, self.at)
         reader = rt.context_for(self.author)
         if not rt.run_as(reader, may_read_any, rt, self.coll, at):
             return None
@@ -155,7 +155,7 @@ class IndexSet(SetValue):
             scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
             found = scan.elements(rt, rows, self.at)
         else:
-            found = self._authorized(rt, rows, reader, at)
+            found = authorized_entries(rt, rows, self.coll, self.at, reader, at)
         return found if rt.hints is None else self._with_hints(rt, found, reader)
 
     def count(self, rt: Runtime) -> int:
@@ -173,7 +173,7 @@ class IndexSet(SetValue):
         definition = self.definition(rt)
         if definition is None:
             raise invalid_cursor()
-        at = _read_time(rt, self.at)
+        at = read_time(rt, self.at)
         lower, upper = self.lower, self.upper
         if after is not None:
             resume_after = Bound(tuple(after[0]), after[1], exclusive=True)
@@ -189,17 +189,6 @@ class IndexSet(SetValue):
         )  # fmt: skip
         return definition, rows, rt.context_for(self.author), at
 
-    def _authorized(
-        self, rt: Runtime, rows: IndexRows, reader: Context, at: int | None
-    ) -> Elements:
-        """Read the document of each entry and yield those that `reader` may read."""
-        for doc_id, values in rows:
-            rt.charge(READ_STEPS)
-            doc = Doc(self.coll, doc_id, self.at, author=reader)
-            # The entry belongs to the version at `at`, so that version decides.
-            if rt.run_as(reader, read_at, rt, doc, at) is not None:
-                yield doc, [values, doc_id]
-
     def _with_hints(self, rt: Runtime, found: Elements, reader: Context) -> Elements:
         reports_hints = rt.exact_stats or not reader.function_role
         for doc, position in found:
@@ -213,6 +202,23 @@ class IndexSet(SetValue):
 
     def reverse(self) -> SetValue:
         return replace(self, backward=True)
+
+
+def authorized_entries(
+    rt: Runtime,
+    rows: Iterable[tuple[int, list[Any]]],
+    coll: int,
+    doc_at: int | None,
+    reader: Context,
+    at: int | None,
+) -> Elements:
+    """Read the document of each index entry at `at`, and yield those that `reader` may read."""
+    for doc_id, values in rows:
+        rt.charge(READ_STEPS)
+        doc = Doc(coll, doc_id, doc_at, author=reader)
+        # The entry belongs to the version at `at`, so that version decides.
+        if rt.run_as(reader, read_at, rt, doc, at) is not None:
+            yield doc, [values, doc_id]
 
 
 @dataclass(frozen=True, slots=True)

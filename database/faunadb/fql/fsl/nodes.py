@@ -42,6 +42,8 @@ class Index(Node, frozen=True, gc=False):
     terms: tuple[IndexedPath, ...]
     values: tuple[IndexedPath, ...]
     span: Span
+    text: tuple[IndexedPath, ...] | None = None
+    language: str | None = None
 
 
 class Unique(Node, frozen=True, gc=False):

@@ -55,6 +55,7 @@ from faunadb.fql.syntax.nodes import (
 )
 from faunadb.fql.syntax.parser import Parser
 from faunadb.fql.syntax.parser_base import NAMES
+from faunadb.model.words import LANGUAGES
 
 RESERVED_FIELDS = frozenset(
     (
@@ -343,23 +344,39 @@ class SchemaParser(Parser):
         return Setting(keyword, expected_type(value.value), span)
 
     def index(self, pos: int, duplicates: _DuplicateTracker) -> Member:
-        """index := "index" id "{" ["terms" paths] ["values" paths] "}" """
+        """index := "index" id "{" part* "}"
+
+        part := ("terms" | "values" | "text") paths | "language" string
+        """
         name = self._identifier_name()
         duplicates.add("index name", name.span, name.text)
         parts: dict[str, tuple[IndexedPath, ...]] = {}
+        languages: list[str] = []
         nested_duplicates = _DuplicateTracker(self)
 
         def part() -> None:
             start = self.pos
             keyword = self.identifier()
-            if keyword not in ("terms", "values"):
+            if keyword not in ("terms", "values", "text", "language"):
                 self.reject(f"Invalid member `{keyword}`", self.span(start))
             nested_duplicates.add(f"{keyword} definition", self.span(start))
-            paths = self._paths(keyword)
-            parts.setdefault(keyword, paths)
+            if keyword != "language":
+                parts.setdefault(keyword, self._paths(keyword))
+                return
+            self._require_value()
+            if self.kinds[self.pos] != "string" or self.values[self.pos] not in LANGUAGES:
+                names = ", ".join(f'"{name}"' for name in LANGUAGES)
+                self.reject(f"Expected one of the languages {names}", self.current_span())
+            languages.append(str(self.values[self.pos]))
+            self.pos += 1
 
         _, end = self._members(part, on_one_line=True)
-        return Index(name, parts.get("terms", ()), parts.get("values", ()), (self.starts[pos], end))
+        terms, values, span = (
+            parts.get("terms", ()),
+            parts.get("values", ()),
+            (self.starts[pos], end),
+        )
+        return Index(name, terms, values, span, parts.get("text"), next(iter(languages), None))
 
     def _identifier_name(self) -> Name:
         pos = self.pos
@@ -392,7 +409,8 @@ class SchemaParser(Parser):
         self._forbid_name()
         if self.kinds[self.pos] != "[":
             self._require_value()
-            self.reject(f"Expected an array of {keyword}", self.current_span())
+            what = "fields" if keyword == "text" else keyword
+            self.reject(f"Expected an array of {what}", self.current_span())
         elements, _ = self.arguments("]")
         return tuple(self._indexed(element, keyword) for element in elements)
 
@@ -400,7 +418,7 @@ class SchemaParser(Parser):
         allowed = ("mva",) if keyword == "terms" else ("asc", "desc", "mva")
         modifiers: list[str] = []
         inner = expr
-        while isinstance(inner, Chain) and isinstance(inner.base, Variable):
+        while keyword != "text" and isinstance(inner, Chain) and isinstance(inner.base, Variable):
             match inner.links:
                 case (Call(arguments=(argument,), optional=False),):
                     name = inner.base.name

@@ -119,13 +119,17 @@ def _source(text: str, span: Span) -> str:
 
 
 def _index(name: str, index: Fields) -> str:
-    lines = [
-        f"{keyword} {print_index_paths(index[keyword])}"
-        for keyword in ("terms", "values")
-        if index.get(keyword)
-    ]
-    body = "".join(f"  {line}\n" for line in lines)
+    body = "".join(f"  {keyword} {text}\n" for keyword, text in index_settings(index).items())
     return f"index {name} {{\n{body}}}"
+
+
+def index_settings(index: Fields) -> dict[str, str]:
+    """Return the FSL for the members of an index, by keyword."""
+    keywords = [keyword for keyword in ("terms", "values", "text") if index.get(keyword)]
+    settings = {keyword: print_index_paths(index[keyword]) for keyword in keywords}
+    if index.get("language"):
+        settings["language"] = quote(index["language"])
+    return settings
 
 
 def print_index_paths(items: list[Any]) -> str:

@@ -197,6 +197,10 @@ def _index(item: Index) -> Fields:
             }
             for value in item.values
         ]
+    if item.text is not None:
+        fields["text"] = [{"field": path_text(one.path)} for one in item.text]
+    if item.language is not None:
+        fields["language"] = item.language
     return fields
 
 

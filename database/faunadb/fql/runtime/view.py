@@ -216,6 +216,24 @@ class View(Protocol):
         """
         ...
 
+    def search(
+        self,
+        index: IndexDefinition,
+        coll: int,
+        words: list[str],
+        *,
+        prefix: bool,
+        after: tuple[int, int] | None,
+        at: int | None,
+        charge: Callable[[], None],
+    ) -> Iterator[tuple[int, int]]:
+        """Yield the negated score and ID of each document with all `words`, in ascending order.
+
+        `words` come from `split_words`. With `prefix`, the last one may be incomplete. `after` is
+        an earlier result to resume after. `charge` is called for each document that is examined.
+        """
+        ...
+
     def put(self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None) -> None:
         """Write a new version of a document and update its index entries.
 

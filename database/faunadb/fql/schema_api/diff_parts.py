@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from faunadb.fql.fsl.printer import name_text, print_index_paths, provider_roles
+from faunadb.fql.fsl.printer import index_settings, name_text, print_index_paths, provider_roles
 from faunadb.fql.fsl.to_definition import Fields
 from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.syntax.nodes import Lambda
@@ -57,11 +57,7 @@ def _collection(fields: Fields) -> Iterator[Part]:
     for name, field in (fields.get("computed_fields") or {}).items():
         yield Part(f"computed field `{name}`", "Computed fields", body=_canonical(field["body"]))
     for name, index in (fields.get("indexes") or {}).items():
-        inner = {
-            keyword: Part(keyword, value=print_index_paths(index[keyword]))
-            for keyword in ("terms", "values")
-            if index.get(keyword)
-        }
+        inner = {key: Part(key, value=text) for key, text in index_settings(index).items()}
         yield Part(f"index `{name}`", "Indexes", inner=inner)
     for item in fields.get("constraints") or []:
         if "check" in item:

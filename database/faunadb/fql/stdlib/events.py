@@ -12,6 +12,7 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.index_lookup import authorize_list
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
     AllSet,
     ArraySet,
@@ -39,6 +40,7 @@ from faunadb.fql.syntax.parser import parse_expression
 
 _UNSUPPORTED_SETS: dict[type[SetValue], str] = {
     DistinctSet: "streaming is not supported on distinct sets.",
+    SearchSet: "streaming is not supported on text searches.",
     DropSet: "streaming is not supported on sets returned from `.drop()`.",
     TakeSet: "streaming is not supported on sets returned from `.take()`.",
     OrderSet: "streaming is not supported on sets returned from `.order()`.",

@@ -15,6 +15,7 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.cursor_authors import without_unreadable
 from faunadb.fql.executor.cursors import DecodedCursor, decode_cursor, encode_cursor
 from faunadb.fql.executor.index_lookup import authorize_list
+from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
     SETS,
     ArraySet,
@@ -46,7 +47,7 @@ from faunadb.fql.runtime.registry import method, register_instance
 from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, SERVER_ROLES, Cursor, Runtime, SetValue
 from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
-register_instance("Set#", *SETS.values())
+register_instance("Set#", *SETS.values(), SearchSet)
 
 
 @method("Set", "single", "(element: A) => Set<A>")
@@ -104,7 +105,7 @@ def _resume(rt: Runtime, cursor: DecodedCursor, size: int) -> dict[str, Any]:
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
     """Raise `permission_denied` as an index lookup would, because a cursor grants no access."""
-    if type(source) is IndexSet:
+    if isinstance(source, IndexSet | SearchSet):
         authorize_list(rt, source.coll)
     for part in parts_of(source).values():
         _check_index_privileges(rt, part)

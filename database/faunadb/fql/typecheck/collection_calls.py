@@ -17,8 +17,10 @@ from faunadb.fql.typecheck.reporter import Reporter, part_node
 from faunadb.fql.typecheck.schema_types import SchemaTypes, is_open
 from faunadb.fql.typecheck.static_types import (
     ANY,
+    BOOLEAN,
     ID,
     NULL,
+    STRING,
     TIME,
     Record,
     Type,
@@ -37,6 +39,7 @@ WRITES = {
 
 _SYSTEM_METADATA = RESERVED_FIELDS - {"data"}
 _RANGE = Record((("from", ANY), ("to", ANY)))
+_SEARCH_OPTIONS = Record((("prefix", union((BOOLEAN, NULL))),))
 Argument = tuple[Any, Type]  # An expression and its type.
 
 
@@ -115,10 +118,14 @@ class CollectionCalls:
     def check_lookup(
         self, coll: CollectionDefinition, index: IndexDefinition, arguments: Sequence[Argument]
     ) -> None:
-        """Check the terms and the optional range of an index lookup.
+        """Check the terms and the optional range of an index lookup, or the arguments of a search.
 
         A term can always be null. A bound can have any type, because all values have one order.
         """
+        if index.text is not None:
+            for (node, given), expected in zip(arguments, (STRING, _SEARCH_OPTIONS), strict=False):
+                self._reporter.expect(node, given, expected, Use.STORED)
+            return
         for path, (node, given) in zip(index.terms, arguments, strict=False):
             self._reporter.expect(node, given, self._indexed_type(coll, path), Use.LOOKED_UP)
         if len(arguments) > len(index.terms):

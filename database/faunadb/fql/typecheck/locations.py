@@ -103,7 +103,7 @@ def _member_nodes(member: nodes.Member, site: Site) -> Sequence[Node]:
         case nodes.Check(), "check" if member.name.text == site.name:
             return [member.body]
         case nodes.Index(), "index" if member.name.text == site.name:
-            paths = (*member.terms, *member.values)
+            paths = (*member.terms, *member.values, *(member.text or ()))
         case nodes.Unique(), "unique":
             paths = member.terms
     return [path for path in paths if path_text(path.path) == site.text]

@@ -141,7 +141,7 @@ class Members:
             return Member(found, coll=coll)
         if index is None:
             return _UNKNOWN if self.schema_may_change else None
-        result, count = container("Set", Document(module.name)), len(index.terms)
+        result, count = container("Set", Document(module.name)), index.argument_count
         signatures = [function([ANY] * length, None, result) for length in (count, count + 1)]
         return Member(overloads(signatures), coll=coll, index=index)
 

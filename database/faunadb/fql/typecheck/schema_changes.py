@@ -38,6 +38,7 @@ from faunadb.model.schema import (
     Path,
     Schema,
     SystemCollection,
+    TextFields,
 )
 
 _STEPS_PER_UNIT = 4
@@ -235,4 +236,5 @@ def _indexes(rt: Runtime, data: Any) -> Iterator[IndexDefinition]:
             queryable=True,
             collation=0,
             unique=not name,
+            text=TextFields(paths(index["text"]), "") if index.get("text") else None,
         )

@@ -107,6 +107,8 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
     for index in coll.indexes:
         terms = [f"term{number}: Any" for number in range(1, len(index.terms) + 1)]
         overloads = (terms, [*terms, "range: { *: Any }"])
+        if index.text is not None:
+            overloads = (["text: String"], ["text: String", "options: { prefix: Boolean }"])
         found[index.name] = tuple(
             f"({', '.join(overload)}) => Set<{name}>" for overload in overloads
         )

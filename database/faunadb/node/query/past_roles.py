@@ -136,5 +136,9 @@ class _History:
         self.note_missing(coll)
         return self.view.index_rows(index, coll, *args, **options)
 
+    def search(self, index: IndexDefinition, coll: int, *args: Any, **options: Any) -> Any:
+        self.note_missing(coll)
+        return self.view.search(index, coll, *args, **options)
+
     def __getattr__(self, name: str) -> Any:
         return getattr(self.view, name)

@@ -1,4 +1,4 @@
-"""The startup check for indexes whose entries were sorted with another collation version.
+"""The startup check for indexes that were built with another collation or text analysis.
 
 The member still starts, because the remedy is a query. Until then, such an index is neither read
 nor written (`store.indexes.entries.check_collation`).
@@ -7,7 +7,7 @@ nor written (`store.indexes.entries.check_collation`).
 from faunadb.errors import QueryError
 from faunadb.server.process.log import Logger
 from faunadb.store.catalog.databases import all_databases
-from faunadb.store.indexes.entries import check_collation
+from faunadb.store.indexes.entries import check_analyzer, check_collation
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import load_schema, schema_version
@@ -29,6 +29,7 @@ class CollationCheck:
                 for index in (*coll.indexes, *(coll.staged.indexes if coll.staged else ())):
                     try:
                         check_collation(index)
+                        check_analyzer(index)
                     except QueryError as error:
                         found.add((scope, index.id))
                         if (scope, index.id) not in self.mismatches:

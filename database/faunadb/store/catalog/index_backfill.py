@@ -32,7 +32,14 @@ from faunadb.store.catalog.index_builds import (
     end_build,
     save_build_position,
 )
-from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries, entries_for
+from faunadb.store.indexes.entries import (
+    Compute,
+    Entry,
+    IndexContext,
+    analyzer_mismatch,
+    compute_entries,
+    entries_for,
+)
 from faunadb.store.indexes.reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.rows import DocumentRows
@@ -58,7 +65,17 @@ def backfill_step(
         return IndexStatus.COMPLETE
     if step.failure:
         return _finish(buffer, found[0].id, step.index, step.failure)
+    if found[1].has_other_analyzer:
+        return retire_text_index(buffer, found[0].id, found[1])
     return _index_batch(buffer, compute, *found, is_late)
+
+
+def retire_text_index(buffer: Buffer, coll: int, index: IndexDefinition) -> IndexStatus:
+    """Mark a text index as failed, because this process cannot keep its entries up to date.
+
+    It loses its analyzer version, so that no member reads or reuses it, even after a rollback.
+    """
+    return _finish(buffer, coll, index.id, analyzer_mismatch(index), analyzer="")
 
 
 def _building(schema: Schema, number: int) -> tuple[CollectionDefinition, IndexDefinition] | None:
@@ -123,10 +140,12 @@ def _entry_source(
     )
 
 
-def _finish(buffer: Buffer, coll: int, index: int, failure: str = "") -> IndexStatus:
-    """End a build, which is complete unless there is a `failure`."""
+def _finish(
+    buffer: Buffer, coll: int, index: int, failure: str = "", **changes: str
+) -> IndexStatus:
+    """End a build, which is complete unless there is a `failure`. `changes` go into `$backing`."""
     status = IndexStatus.FAILED if failure else IndexStatus.COMPLETE
-    result: Fields = {"status": status.value, "since": TRANSACTION_TIME}
+    result: Fields = {"status": status.value, "since": TRANSACTION_TIME, **changes}
     if failure:
         result["reason"] = failure[:REASON_CHARACTERS_MAX]
     data = _with_result(stored_collection(buffer, coll), index, result)

@@ -3,6 +3,7 @@
 A document has one entry for each distinct combination of its terms and values, except for
 combinations in which every term is null. A multi-value (`mva`) path contributes each element of its
 array, and of the arrays nested in it. An index without terms contains every document.
+The entries of a text index are described in `text.py`.
 
 The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
 timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
@@ -23,6 +24,8 @@ from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, IndexStatus, Path
 from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened, resolved
+from faunadb.model.words import analyzer_version
+from faunadb.store.indexes import text
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
@@ -34,6 +37,7 @@ Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 INDEX_KEY_BYTES_MAX = 64_000
 ENTRIES_PER_VERSION_MAX = 10_000  # Per document and index.
 _COLUMN_VALUE_BYTES = 1024  # The memory for finding one term or value of an entry.
+_POSTING_BYTES = 4096  # Leaves the event loop about 1,000 postings to write.
 _UNCHARGED_COLUMNS_MAX = 4  # An entry with up to this many is encoded first, and charged then.
 
 
@@ -102,6 +106,23 @@ def check_collation(index: IndexDefinition) -> None:
         )
 
 
+def check_analyzer(index: IndexDefinition) -> None:
+    """Raise `invalid_index_invocation` if a text index was built with another text analysis."""
+    if index.has_other_analyzer:
+        raise QueryError("invalid_index_invocation", analyzer_mismatch(index))
+
+
+def analyzer_mismatch(index: IndexDefinition) -> str:
+    """Return the explanation and the remedy for a text index with `has_other_analyzer`."""
+    assert index.text is not None
+    return (
+        f"The text index `{index.name}` is outdated, because it was not built and maintained with "
+        f"this server's text analysis ({analyzer_version(index.text.language)}). Abandon any "
+        "staged schema, then rebuild the indexes with "
+        "`Collection.all().forEach(c => c.update({}))`."
+    )
+
+
 def affected_indexes(
     coll: CollectionDefinition, old: Document, new: Document
 ) -> Sequence[IndexDefinition]:
@@ -151,6 +172,8 @@ def entries_for(
     context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
 ) -> dict[bytes, Entry]:
     """Return the result of `compute_entries` for a document that has `row` at `index.paths`."""
+    if index.text is not None:
+        return _text_entries(context, index, row, doc_id, ttl)
     if len(row) > _UNCHARGED_COLUMNS_MAX:  # Every path can lead to the same large value.
         for value in row:
             context.meter.charge_decoding(encode_value(value))
@@ -164,6 +187,25 @@ def entries_for(
     return _combined_entries(context, index, row, doc_id, ttl)
 
 
+def _text_entries(
+    context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
+) -> dict[bytes, Entry]:
+    """Return the postings and the word list of a document. An outdated index gets none."""
+    assert index.text is not None
+    if index.has_other_analyzer:
+        return {}
+    postings = text.postings(row, index.text.language, context.meter)
+    if not postings:
+        return {}
+    _check_count(index, doc_id, len(postings), text.POSTINGS_MAX)
+    context.meter.charge_memory(_POSTING_BYTES * len(postings))
+    head, entry = keys.index_prefix(context.scope, index.id), Entry(encode_version([], ttl), None)
+    found = {keys.entry_prefix(head, posting, doc_id): entry for posting in postings}
+    word_list = encode_version([text.SEPARATOR.join([b"", *postings, b""])], ttl)
+    found[keys.entry_prefix(head, text.WORD_LIST, doc_id)] = Entry(word_list, None)
+    return found
+
+
 def _combined_entries(
     context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
 ) -> dict[bytes, Entry]:
@@ -174,7 +216,9 @@ def _combined_entries(
     values: Iterable[list[Value]] = (row[term_count:],)
     if list in map(type, row):
         columns = [_column(context, *pair) for pair in zip(index.paths, row, strict=True)]
-        context.meter.charge_memory(8 * len(columns) * _checked_count(index, doc_id, columns))
+        count = prod(map(len, columns))
+        _check_count(index, doc_id, count, ENTRIES_PER_VERSION_MAX)
+        context.meter.charge_memory(8 * len(columns) * count)
         terms, values = product(*columns[:term_count]), [*map(list, product(*columns[term_count:]))]
     found: dict[bytes, Entry] = {}
     for term in terms:
@@ -203,15 +247,13 @@ def _combined_entries(
     return found
 
 
-def _checked_count(index: IndexDefinition, doc_id: int, columns: Sequence[Sequence[Value]]) -> int:
-    count = prod(map(len, columns))
-    if count > ENTRIES_PER_VERSION_MAX:
+def _check_count(index: IndexDefinition, doc_id: int, count: int, count_max: int) -> None:
+    if count > count_max:
         raise QueryError(
             "invalid_request",
             f"Index entries for doc {doc_id} and index {index.name} are {count}, which "
-            f"exceeds the limit of {ENTRIES_PER_VERSION_MAX}",
+            f"exceeds the limit of {count_max}",
         )
-    return count
 
 
 def _too_large(key: bytes) -> QueryError:

@@ -30,7 +30,7 @@ def historical_entries(
     first = keys.collection_prefix(context.scope, context.coll.id)
     last = keys.successor(first)
     if sum(1 for _ in islice(reader.scan(first, last), VERSIONS_MAX + 1)) > VERSIONS_MAX:
-        raise _history_unavailable(context.coll, index)
+        raise history_unavailable(context.coll, index)
     versions = mvcc.scan_newest(reader, first, last, context.now_us)
     return sorted(one for one in _entries(context, index, versions) if start <= one[0] < end)
 
@@ -46,7 +46,7 @@ def _entries(
                 yield prefix + keys.suffix(version.ts), entry.raw
 
 
-def _history_unavailable(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:
+def history_unavailable(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:
     return QueryError(
         "invalid_request",
         f"The index `{index.name}` of `{coll.name}` has no entries before {index.since_us} "

@@ -3,7 +3,7 @@
 An index is reused if its entries would stay the same. This is the case if its shape is unchanged,
 or differs only by a migration that moves fields. An index built for the staged schema is reused if
 the migration matches the staged one. All other indexes must be built, and so must an index whose
-values were sorted with another collation version.
+values were sorted with another collation version, or whose text was analyzed differently.
 
 Note: a unique constraint is enforced only for the documents in its index. A complete unique index
 must therefore not be replaced with one that is still building, except in a staged schema, which is
@@ -19,7 +19,7 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import Step, decode_steps, encode_steps, source_path
-from faunadb.model.schema import IndexStatus, IndexValue, Path
+from faunadb.model.schema import IndexStatus, IndexValue, Path, TextFields
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
@@ -63,8 +63,9 @@ class ReusableIndexes:
             found, former = None if key is None else self._before.get(key), self._former_definition
         if found is None or (shape.values and found["collation"] != COLLATION_VERSION):
             return None
-        paths = (*shape.terms, *(value.path for value in shape.values))
-        if self._may_compute_differently(paths, former):
+        if found.get("analyzer", "") != shape.analyzer:
+            return None
+        if self._may_compute_differently(shape.paths, former):
             return None
         return {**found, "shape": shape.key}
 
@@ -104,18 +105,15 @@ class ReusableIndexes:
 
     def _former_key(self, shape: Shape) -> bytes | None:
         """Return the shape's key before the migration, or None if its entries may change."""
-        terms, values = [], []
-        for path in shape.terms:
-            former = self._former(path)
-            if former is None:
-                return None
-            terms.append(former)
-        for value in shape.values:
-            former = self._former(value.path)
-            if former is None:
-                return None
-            values.append(IndexValue(former, value.descending))
-        return shape_key(tuple(terms), tuple(values), {})
+        former = {path: found for path in shape.paths if (found := self._former(path))}
+        if not former.keys() >= set(shape.paths):
+            return None
+        terms = tuple(former[path] for path in shape.terms)
+        values = tuple(IndexValue(former[one.path], one.descending) for one in shape.values)
+        text = shape.text and TextFields(
+            tuple(map(former.__getitem__, shape.paths)), shape.text.language
+        )
+        return shape_key(terms, values, {}, text)
 
     def _former(self, path: Path) -> Path | None:
         first = path.parts[0]

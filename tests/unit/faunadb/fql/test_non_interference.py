@@ -22,6 +22,7 @@ from support.fql.engine_store import SECOND_US, EngineStore
 
 COLLECTIONS = ("A", "B")
 IDS = range(1, 9)
+WORDS = ("red", "read", "blue")
 QUERIES = 120
 FEEDS = 8
 # Each predicate accepts exactly the public versions, but they differ on a missing document.
@@ -38,6 +39,7 @@ SCHEMA = """
     computed_fields: { shown: { body: "d => d.public" }, peers: { body: "d => A.byN(d.n)" } },
     indexes: {
       byN: { terms: [{ field: "n" }] },
+      search: { text: [{ field: "words" }] },
       sorted: { values: [{ field: "n" }, { field: "text" }] },
       byGroup: { terms: [{ field: "group" }], values: [{ field: "n", order: "desc" }] } } }))
   Collection.create({ name: "U" })
@@ -140,6 +142,7 @@ class Scenario:
         fields = (
             f"public: {str(public).lower()}, owner: U({1 if public else 2}), "
             f'n: {rng.randrange(4)}, text: "{"t" * rng.randrange(1, 400, 7)}", '
+            f'words: "{" ".join(rng.choices(WORDS, k=rng.randint(1, 6)))}", '
             f'group: "{"fixed" if doc_id <= 4 else "other"}", link: {self._reference()}'
         )
         create = f"{name}.create({{ id: {doc_id}, {fields} }})"
@@ -176,6 +179,8 @@ class Scenario:
         return rng.choice((
             f"{name}.all()", f"{name}.all()", f"{name}.byN({n})", f"{name}.where(.n > {n})",
             f"{name}.sorted({{ from: {n} }})", f"{name}.sorted({{ from: {n}, to: {n} }})",
+            f'{name}.search("{" ".join(rng.sample(WORDS, 1 + n % 2))}")',
+            f'{name}.search("{rng.choice(("", "blue "))}re", {{ prefix: true }})',
             f"[0, {self._reference()}].toSet()", f"(at ({self._time()}) {{ {name}.all() }})",
             rng.choice(("Key.all()", "Token.byDocument(U(2))", "Role.all()", "lazy()")),
         ))  # fmt: skip

@@ -1,0 +1,149 @@
+"""Ranked search in a text index, for the documents that contain all terms of a query.
+
+The score of a document is the sum of the weights of the terms. Results are in order of descending
+score, and then of ID. The search is Fagin's threshold algorithm: it reads each term's postings from
+the best one down, and scores each document that it meets from its word list. A match is yielded as
+soon as no document that has not been met can precede it. A page therefore reads few postings of a
+common word, and at most all postings of the rarest one.
+
+Note: the postings are those at the start of the search, but a word list is read when it is needed.
+If a query changes a document that its search has not yet met, the new text decides on the match.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from heapq import heappop, heappush, heapreplace, merge
+from itertools import chain, islice, takewhile
+
+from faunadb.model.words import stems
+from faunadb.store.indexes.text import SEPARATOR, STEM_END, WEIGHT_MAX, WORD_LIST
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Pair
+
+Term = tuple[bytes, ...]  # It matches the postings that begin with any of these.
+Match = tuple[int, int]  # The negated score and the document ID, which sort in result order.
+
+_RANK = -keys.SUFFIX_BYTES - keys.ID_BYTES - 1  # The position of the rank in a key.
+_ID = slice(_RANK + 1, -keys.SUFFIX_BYTES)
+_READ_AHEAD = 4  # Most words have fewer postings, and then need no open scan.
+
+
+def query_terms(words: list[str], language: str, *, prefix: bool) -> list[Term]:
+    """Return the distinct terms for folded words. With `prefix`, the last may be incomplete."""
+    terms: list[Term] = [(stem.encode() + STEM_END,) for stem in stems(words, language)]
+    if prefix and terms:
+        (stem,), start = terms[-1], words[-1].encode()
+        terms[-1] = (start,) if stem.startswith(start) else (start, stem)
+    return list(dict.fromkeys(terms))
+
+
+class TextSearch:
+    """The searches in the index whose keys begin with `head`, in one snapshot.
+
+    `scan` yields the live versions in a key range. `get` returns the live version of a prefix, or
+    None. `charge` is called before each scan and lookup.
+    """
+
+    def __init__(
+        self,
+        head: bytes,
+        scan: Callable[[bytes, bytes], Iterator[Pair]],
+        get: Callable[[bytes], bytes | None],
+        charge: Callable[[], None],
+    ) -> None:
+        self._head, self._scan, self._get, self._charge = head, scan, get, charge
+
+    def matches(self, terms: Sequence[Term], after: Match | None) -> Iterator[Match]:
+        """Yield the matches that follow `after`, or all if it is None. No terms match nothing."""
+        match terms:
+            case []:
+                return iter(())
+            case [(stem,)] if stem.endswith(STEM_END):
+                return self._stem_postings(stem, after)
+        found = self._ranked(terms)
+        return found if after is None else filter(after.__lt__, found)
+
+    def _stem_postings(self, stem: bytes, after: Match | None) -> Iterator[Match]:
+        head = start = self._head + stem
+        if after is not None:
+            start = keys.after(keys.entry_prefix(head, bytes((WEIGHT_MAX + after[0],)), after[1]))
+        return map(_posting, self._scan(start, keys.successor(head)))
+
+    def _postings(self, term: Term) -> Iterator[Match]:
+        """Return the postings of all words that match `term`, best first."""
+        lists = [
+            [self._stem_postings(start, None)] if start.endswith(STEM_END) else self._words(start)
+            for start in term
+        ]
+        return merge(*chain.from_iterable(lists))
+
+    def _words(self, prefix: bytes) -> Iterator[Iterator[Match]]:
+        """Yield the postings of each word that begins with `prefix`."""
+        start, end = self._head + prefix, keys.successor(self._head + prefix)
+        while True:
+            self._charge()
+            pairs = self._scan(start, end)
+            if (first := next(pairs, None)) is None:
+                return
+            start = keys.successor(first[0][:_RANK])
+            rest = takewhile((start,).__gt__, pairs)
+            ahead = [first, *islice(rest, _READ_AHEAD)]
+            yield map(_posting, chain(ahead, rest) if len(ahead) > _READ_AHEAD else ahead)
+
+    def _ranked(self, terms: Sequence[Term]) -> Iterator[Match]:
+        lists = [self._postings(term) for term in terms]
+        last = [(-WEIGHT_MAX, -1)] * len(terms)  # The latest posting of each list.
+        # A list is read in proportion to the share of its documents that match. That favours the
+        # rarest term, whose end ends the search. A turn is (priority, list, postings, matches).
+        turns = [(0.0, number, 0, 0) for number in range(len(terms))]
+        seen: set[int] = set()
+        pending: list[Match] = []
+        threshold = -WEIGHT_MAX * len(terms)  # The negated best score of a document not yet met.
+        while True:
+            _, number, read, matched = turns[0]
+            if (posting := next(lists[number], None)) is None:
+                break
+            threshold += posting[0] - last[number][0]
+            last[number], doc_id = posting, posting[1]
+            self._charge()
+            if doc_id not in seen:
+                seen.add(doc_id)
+                if score := self._score(doc_id, terms):
+                    heappush(pending, (-score, doc_id))
+                    matched += 1
+            heapreplace(turns, ((read + 1) ** 2 / (matched + 1), number, read + 1, matched))
+            # To reach the threshold, a document must follow the latest posting of every list.
+            while pending and pending[0][0] <= threshold:
+                if pending[0] > (threshold, max([latest for _, latest in last])):
+                    break
+                yield heappop(pending)
+        yield from sorted(pending)
+
+    def _score(self, doc_id: int, terms: Sequence[Term]) -> int:
+        """Return the score of a document, or 0 if it lacks a term."""
+        raw = self._get(keys.entry_prefix(self._head, WORD_LIST, doc_id))
+        if raw is None:
+            return 0
+        (word_list,) = mvcc.decode_values(raw, None)
+        assert isinstance(word_list, bytes)
+        score = 0
+        for term in terms:
+            if not (weight := _best_weight(word_list, term)):
+                return 0
+            score += weight
+        return score
+
+
+def _posting(pair: Pair) -> Match:
+    key = pair[0]
+    return key[_RANK] - WEIGHT_MAX, int.from_bytes(key[_ID])
+
+
+def _best_weight(word_list: bytes, term: Term) -> int:
+    """Return the highest weight of the words that match `term`, or 0 if there is none."""
+    rank = WEIGHT_MAX
+    for start in term:
+        end = 0
+        while (found := word_list.find(SEPARATOR + start, end)) >= 0:
+            end = word_list.index(SEPARATOR, found + 1)
+            rank = min(rank, word_list[end - 1])
+    return WEIGHT_MAX - rank

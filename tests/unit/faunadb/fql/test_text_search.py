@@ -1,0 +1,288 @@
+"""Text indexes: their definition, the words that match, ranking, paging and upgrades."""
+
+import json
+import random
+import re
+import unicodedata
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from faunadb.errors import QueryError
+from faunadb.fql.fsl.files import InvalidSchemaFiles
+from faunadb.model import words
+from faunadb.model.codec import QueryResponse
+from faunadb.store.indexes.text import _weight
+from support.fql.engine_store import EngineStore
+from support.fql.real_store import RealStore
+from support.node.cluster import Cluster, query
+
+INDEX = "{ search: { text: [{ field: 'title' }, { field: 'body' }], language: '%s' } }"
+COLLECTION = f"Collection.create({{ name: 'T', history_days: 1, indexes: {INDEX} }}).name"
+SCHEMA = """collection T {
+  index search {
+    text [.title, .body]
+    language "english"
+  }
+}"""
+VOCABULARY = ("run", "runs", "running", "runner", "happy", "happiness", "cat", "cats", "car", "x")
+
+
+def store_with(language: str = "english") -> EngineStore:
+    store = EngineStore()
+    store.data(COLLECTION % language)
+    return store
+
+
+@pytest.mark.parametrize(
+    ("language", "text", "search", "is_found"),
+    [
+        ("english", "The printers were jammed.", "jamming PRINTER", True),
+        ("english", "The printers were jammed.", "printer paper", False),
+        ("english", "the customer\u2019s e-mail", "customer mail", True),
+        ("english", "Crème brûlée", "creme BRULEE", True),
+        ("english", "Cre\u0300me", "crème", True),
+        ("english", "\uff26\uff35\uff2c\uff2c ﬁle co\u00adoperate", "full file cooperate", True),
+        ("english", "Acme™ 😀rocks", "acme rocks", True),
+        ("english", "anything", " ?! ", False),
+        ("english", "a\u0000b\u0001c", "c b", True),
+        ("english", "z" * 600, "z" * 600, True),
+        ("none", "printers", "printer", False),
+        ("none", "Łódź İstanbul Øre", "lodz istanbul ore", True),
+        ("german", "Die Häuser der Straße", "haus STRASSE", True),
+        ("spanish", "las canciones", "canción", True),
+        ("russian", "красивый дом", "красивая дома", True),
+        ("greek", "ΟΔΌΣ", "οδος", True),
+        ("hindi", "हिन्दी किताब", "किताब", True),
+        ("hindi", "हिन्दी किताब", "क", False),
+        ("none", "東京タワーに行く", "東京 タワー", True),
+        ("none", "한국어 검색", "검색", True),
+    ],
+)
+def test_words_that_match(language: str, text: str, search: str, is_found: bool) -> None:
+    store = store_with(language)
+    store.data("T.create({ title: 5, body: [null, [body]] }).id", body=text)
+
+    assert is_found == store.data("T.search(words).nonEmpty()", words=search)
+
+
+def test_folded_words_are_independent_of_normalization_form_and_case() -> None:
+    for char in map(chr, range(0x80, 0x3100)):
+        if unicodedata.category(char)[0] == "L":
+            expected = words.split_words(f"a{char}b")
+            assert expected == words.split_words(unicodedata.normalize("NFD", f"a{char}b")), char
+            assert expected == words.split_words(f"a{char}b".upper()), char
+
+
+def expected_ids(documents: dict[int, list[str]], text: str, *, prefix: bool) -> list[str]:
+    """Rank the documents without an index."""
+    wanted = text.split()
+    terms = {(stem, "") for stem in words.stems(wanted[: -1 if prefix else None], "english")}
+    if prefix:
+        terms.add((words.stems(wanted[-1:], "english")[0], wanted[-1]))
+    ranked = []
+    for doc_id, fields in documents.items():
+        weights: dict[str, int] = {}
+        spelled = []
+        for field in fields:
+            found = words.stems(field.split(), "english")
+            spelled += zip(field.split(), found, strict=True)
+            for stem in set(found):
+                weights[stem] = weights.get(stem, 0) + _weight(found.count(stem), len(found))
+        scores = [
+            max(
+                (
+                    weights[stem]
+                    for word, stem in spelled
+                    if stem == exact
+                    or (start and (word.startswith(start) or stem.startswith(start)))
+                ),
+                default=0,
+            )
+            for exact, start in terms
+        ]
+        if all(scores):
+            ranked.append((-sum(scores), doc_id))
+    return [str(doc_id) for _, doc_id in sorted(ranked)]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_search_equals_ranking_without_an_index(seed: int) -> None:
+    """This holds within the writing query, on every page, and at earlier times."""
+    rng, store = random.Random(seed), store_with()
+    documents: dict[int, list[str]] = {}
+
+    def text(count_max: int) -> str:
+        return " ".join(rng.choices(VOCABULARY, range(1, 11), k=rng.randint(1, count_max)))
+
+    for _ in range(15):
+        then, before, script = store.now_us, dict(documents), []
+        for doc_id in rng.choices(range(40), k=10):
+            script.append(f"T({doc_id})?.delete()")
+            documents.pop(doc_id, None)
+            if rng.random() < 0.8:
+                title, body = documents[doc_id] = [text(3), text(12)]
+                script.append(f"T.create({{ id: {doc_id}, title: '{title}', body: '{body}' }})")
+        wanted, prefix = text(3), rng.random() < 0.5
+        wanted = wanted[: len(wanted) - rng.randrange(3) * prefix].strip() or "r"
+        search = f"T.search('{wanted}', {{ prefix: {json.dumps(prefix)} }}).map(.id)"
+        expected = expected_ids(documents, wanted, prefix=prefix)
+
+        assert expected == store.data("\n".join([*script, f"{search}.toArray()"]))
+        page = store.data(f"{search}.pageSize(3)")
+        paged = page["data"]
+        while page.get("after"):
+            page = store.data("Set.paginate(after)", after=page["after"])
+            paged += page["data"]
+        assert expected == paged
+        assert expected[::-1] == store.data(f"{search}.reverse().toArray()")
+        past = f"at (Time.epoch({then}, 'microseconds')) {{ {search}.toArray() }}"
+        assert expected_ids(before, wanted, prefix=prefix) == store.data(past)
+
+
+def test_update_and_expiry_remove_a_document_from_the_results() -> None:
+    store = store_with()
+    store.data("T.create({ id: 1, title: 'red fox' }); T.create({ id: 2, title: 'red fox' }).id")
+    store.data(
+        "T(1)!.update({ title: 'red hen' }); T(2)!.update({ ttl: Time.now().add(2, 'seconds') })"
+    )
+    counts = "['fox', 'red fox', 'red hen'].map(text => T.search(text).count())"
+
+    assert [1, 1, 1] == store.data(counts)
+    assert [0, 0, 1] == store.data(counts)
+
+
+def test_first_page_reads_few_postings_of_a_common_word() -> None:
+    store = store_with()
+    store.data(
+        """Set.sequence(0, 2000).forEach(n => T.create({
+          title: if (n % 100 == 0) "common rare" else "common usual" }))"""
+    )
+
+    def bytes_read(search: str) -> Any:
+        return store.query(f"T.search({search}).map(.id)")["stats"]["storage_bytes_read"]
+
+    whole_list = store.query("T.search('common').count()")["stats"]["storage_bytes_read"]
+    for search in ("'common'", "'common rare'", "'common usual'", "'co', { prefix: true }"):
+        assert bytes_read(search) < whole_list / 10, search
+
+
+@pytest.mark.parametrize(
+    ("call", "code", "is_type_error"),
+    [
+        ("search()", "invalid_function_invocation", True),
+        ("search(1)", "invalid_argument", True),
+        ("search(null)", "invalid_argument", True),
+        ("search('a', true)", "invalid_argument", True),
+        ("search('a', { prefix: 1 })", "invalid_argument", True),
+        ("search('a', { prefx: true })", "invalid_argument", True),
+        (f"search('{'a' * 1001}')", "invalid_argument", False),
+        (f"search('{'a ' * 101}')", "invalid_argument", False),
+        ("search('a').eventSource()", "invalid_receiver", False),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_invalid_call_is_reported_with_its_position(
+    call: str, code: str, is_type_error: bool
+) -> None:
+    store = store_with()
+    response = store.query(f"T.{call}")
+
+    assert code == response["data"]["code"]
+    assert "at *query*:1:" in response["summary"]
+    assert is_type_error == (store.error(f"T.{call}", typecheck=True) == "invalid_query")
+    assert [] == store.data("T.search('a', { prefix: true }).toArray()", typecheck=True)
+
+
+@pytest.mark.parametrize(
+    ("members", "message"),
+    [
+        ("text []", "at least one field"),
+        ('language "german"', "at least one field"),
+        ("text [.a] terms [.b]", "cannot have terms or values"),
+        ('text [.a] language "klingon"', "Expected one of the languages"),
+        ("text [mva(.a)]", "Invalid field path"),
+        ("text .a", "Expected an array of fields"),
+        ("text [.ts]", "not a text field"),
+    ],
+)
+def test_invalid_definition_is_refused(members: str, message: str) -> None:
+    with pytest.raises((QueryError, InvalidSchemaFiles)) as caught:
+        RealStore().schema("update", f"collection T {{ index search {{ {members} }} }}")
+
+    assert message in f"{caught.value} {getattr(caught.value, 'constraint_failures', '')}"
+
+
+def test_staged_index_is_built_in_the_background_and_follows_writes() -> None:
+    store = RealStore()
+    store.schema("update", "collection T {}")
+    store.data("Set.sequence(0, 600).forEach(n => T.create({ id: n, title: 'old cats #{n}' }))")
+    store.schema("update", SCHEMA, staged=True)
+    store.data("T(1)!.update({ title: 'new dog' }); T(2)!.delete(); null")
+    assert store.build() > 1
+    store.data("T(3)!.update({ body: 'dogs' }).id")
+    store.schema("commit")
+
+    assert [598, 2] == store.data("[T.search('cat').count(), T.search('dog').count()]")
+    store.schema("update", SCHEMA.replace("english", "none"))
+    store.build()
+    assert [0, 598] == store.data("[T.search('cat').count(), T.search('cats').count()]")
+
+
+def test_long_text_is_analyzed_in_a_worker() -> None:
+    host = Cluster(1).elect()
+    host.data(COLLECTION % "english")
+    for text in ("a " * 20_000, " ".join(map(str, range(2000)))):
+        host.submit(query(f"T.create({{ body: '{text}' }}).id"))
+        host.cluster.pump()
+        assert 1 == len(host.workers.jobs)
+        host.workers.evaluate()()
+        host.cluster.pump()
+
+    assert [1, 1] == host.data("[T.search('a').count(), T.search('7 1999').count()]")
+
+
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+@pytest.mark.parametrize(
+    "write", ["T(1)!.update({ title: 'dog' })", "T(1)!.delete()", "T.create({ title: 'cat' })"]
+)
+def test_index_with_another_analyzer_allows_writes_and_refuses_searches(
+    monkeypatch: pytest.MonkeyPatch, write: str, is_rolled_back: bool
+) -> None:
+    host = Cluster(1).elect()
+    host.data(COLLECTION % "english")
+    host.data("T.create({ id: 1, title: 'cat' }).id")
+
+    def restart_with(version: int) -> None:
+        monkeypatch.setattr(words, "RULES_VERSION", version)
+        host.data(f"Function.create({{ name: 'reloadSchema{version}', body: '() => 1' }}).name")
+
+    def check_refused() -> None:
+        response = host.execute("T.search('cat').count()")
+        assert isinstance(response, QueryResponse)
+        assert b"The text index `search` is outdated" in response.data
+
+    original = words.RULES_VERSION
+    restart_with(original + 1)
+    check_refused()
+    host.data(f"{write}; T.create({{}}).id")
+    if is_rolled_back:
+        restart_with(original)
+    check_refused()
+    assert "failed" == host.data("T.definition.indexes.search.status")
+
+    host.data("Collection.all().forEach(c => c.update({}))")
+    assert host.data("T.where(.title == 'cat').count()") == host.data("T.search('cat').count()")
+
+
+def test_examples_of_the_guide_return_what_it_shows() -> None:
+    page = (Path(__file__).parents[4] / "docs/how-to/search.md").read_text()
+    store = RealStore()
+    examples = re.findall(r"```js\n(.*?)// (.*?)\n```", page, re.DOTALL)
+
+    assert page.count("```js") == len(examples)
+    for text, result in examples:
+        assert json.loads(result) == store.data(text)
+    pulled = store.schema("file", name="main.fsl").body["content"]
+    assert re.findall(r"```text\n(.*?)\n```", page, re.DOTALL)[0] in pulled
