@@ -366,6 +366,7 @@ class QueryView:
             if (found := self._buffer.visible(key)) is None:
                 return None
             self.bytes_read += len(found.raw)
+            self._meter.charge_decoding(found.raw)
             return found.raw
 
         search = TextSearch(keys.index_prefix(self.schema.scope, index.id), scan, get, charge)

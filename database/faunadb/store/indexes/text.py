@@ -21,7 +21,7 @@ from faunadb.store.meter import Meter
 WEIGHT_MAX = 254  # FF then occurs in neither a rank nor UTF-8.
 STEM_END, WORD_END, WORD_LIST, SEPARATOR = b"\x00", b"\x01", b"\x00", b"\xff"
 POSTINGS_MAX = 100_000  # Per document and index.
-_CHARACTER_BYTES = 128  # The memory for analyzing a character, which can fold into several words.
+_CHARACTER_BYTES = 512  # Leaves the event loop about 8,000 characters to analyze.
 
 
 def postings(row: Sequence[Value], language: str, meter: Meter) -> list[bytes]:
@@ -32,8 +32,9 @@ def postings(row: Sequence[Value], language: str, meter: Meter) -> list[bytes]:
     weights = Counter[str]()
     spellings: dict[str, str] = {}  # The stem of each word.
     for value in row:
-        text = " ".join([item for item in flattened([value]) if type(item) is str])
-        meter.charge_memory(_CHARACTER_BYTES * len(text))
+        items = flattened([value])
+        text = " ".join([item for item in items if type(item) is str])
+        meter.charge_memory(_CHARACTER_BYTES * (len(items) + len(text)))
         words = split_words(text)
         found = stems(words, language)
         spellings.update(zip(words, found, strict=True))

@@ -7,7 +7,7 @@ soon as no document that has not been met can precede it. A page therefore reads
 common word, and at most all postings of the rarest one.
 
 Note: the postings are those at the start of the search, but a word list is read when it is needed.
-If a query changes a document that its search has not yet met, the new text decides on the match.
+If a query changes a document before its search has met it, the new text can decide on the match.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -95,6 +95,7 @@ class TextSearch:
         # A list is read in proportion to the share of its documents that match. That favours the
         # rarest term, whose end ends the search. A turn is (priority, list, postings, matches).
         turns = [(0.0, number, 0, 0) for number in range(len(terms))]
+        others = [[*terms[:number], *terms[number + 1 :]] for number in range(len(terms))]
         seen: set[int] = set()
         pending: list[Match] = []
         threshold = -WEIGHT_MAX * len(terms)  # The negated best score of a document not yet met.
@@ -107,8 +108,8 @@ class TextSearch:
             self._charge()
             if doc_id not in seen:
                 seen.add(doc_id)
-                if score := self._score(doc_id, terms):
-                    heappush(pending, (-score, doc_id))
+                if (score := self._score(doc_id, others[number])) is not None:
+                    heappush(pending, (posting[0] - score, doc_id))
                     matched += 1
             heapreplace(turns, ((read + 1) ** 2 / (matched + 1), number, read + 1, matched))
             # To reach the threshold, a document must follow the latest posting of every list.
@@ -118,17 +119,19 @@ class TextSearch:
                 yield heappop(pending)
         yield from sorted(pending)
 
-    def _score(self, doc_id: int, terms: Sequence[Term]) -> int:
-        """Return the score of a document, or 0 if it lacks a term."""
+    def _score(self, doc_id: int, terms: Sequence[Term]) -> int | None:
+        """Return the sum of the weights of `terms` in a document, or None if it lacks one."""
+        if not terms:
+            return 0
         raw = self._get(keys.entry_prefix(self._head, WORD_LIST, doc_id))
         if raw is None:
-            return 0
+            return None
         (word_list,) = mvcc.decode_values(raw, None)
         assert isinstance(word_list, bytes)
         score = 0
         for term in terms:
             if not (weight := _best_weight(word_list, term)):
-                return 0
+                return None
             score += weight
         return score
 

@@ -243,6 +243,15 @@ def test_long_text_is_analyzed_in_a_worker() -> None:
     assert [1, 1] == host.data("[T.search('a').count(), T.search('7 1999').count()]")
 
 
+def test_where_and_order_do_not_use_a_text_index() -> None:
+    store = store_with()
+    store.data("['b', '?', 'a'].forEach(title => T.create({ title: title }))")
+
+    assert 1 == store.data("T.where(.title == '?').count()")
+    assert ["?", "a", "b"] == store.data("T.all().order(.title).map(.title).toArray()")
+    assert ["a"] == store.data("T.search('a').where(.title >= 'a').map(.title).toArray()")
+
+
 @pytest.mark.parametrize("is_rolled_back", [False, True])
 @pytest.mark.parametrize(
     "write", ["T(1)!.update({ title: 'dog' })", "T(1)!.delete()", "T.create({ title: 'cat' })"]
