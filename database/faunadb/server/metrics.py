@@ -171,7 +171,7 @@ def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield _gauge(
         "collation_mismatch_indexes",
-        "Indexes that were built with another collation version and must be rebuilt.",
+        "Indexes that were built with another collation or text analysis and must be rebuilt.",
         len(running.collation.mismatches),
     )
 
