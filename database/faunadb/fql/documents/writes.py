@@ -52,15 +52,20 @@ _KEYS = int(SystemCollection.KEY)  # Looking up an enum member takes as long as 
 _RESERVED_EXCEPT_ID = RESERVED_FIELDS - {"id"}
 
 
+def check_may_write(rt: Runtime, name: str) -> None:
+    """Raise unless the query may write. `name` is the method to name in the error."""
+    if rt.effect_limit < WRITE:
+        rt.require_effect(WRITE, f"`{name}`")
+    if rt.at is not None:
+        raise query_error("invalid_write", "Cannot write at a snapshot time in the past.")
+
+
 def check_write_allowed(rt: Runtime, name: str, action: str, coll: int) -> None:
     """Raise unless the query may write and the caller might have the privilege `action`.
 
     `name` is the method to name in the error. Role predicates are evaluated later.
     """
-    if rt.effect_limit < WRITE:
-        rt.require_effect(WRITE, f"`{name}`")
-    if rt.at is not None:
-        raise query_error("invalid_write", "Cannot write at a snapshot time in the past.")
+    check_may_write(rt, name)
     require_privilege(rt, action, coll)
     if coll <= _KEYS:  # Validating a definition reads roles and keys.
         rt.on_admin_data()

@@ -89,6 +89,8 @@ def uses_of(root: Any) -> Uses:
                 variables.append(node)
             case Chain(base=Variable(name="Function") as base, links=(Field() | Method(), *_)):
                 member_accesses.add(id(base))
+            case Method(name="upsert"):  # An extension can only be called directly.
+                return Uses(may_write=True)
             case Field(name=name) | Method(name=name):
                 if name in WRITE_NAMES or name == "Function":
                     return Uses(may_write=True)

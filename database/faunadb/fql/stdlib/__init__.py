@@ -11,6 +11,7 @@ from faunadb.fql.stdlib import (
     arrays,
     documents,
     events,
+    formatting,
     numeric,
     objects,
     regex,
@@ -33,4 +34,5 @@ STANDARD_LIBRARY = (
     schema,
     regex,
     events,
+    formatting,
 )

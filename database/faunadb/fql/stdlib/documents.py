@@ -8,10 +8,13 @@ from typing import Any
 
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents import writes
-from faunadb.fql.executor.index_lookup import all_documents
+from faunadb.fql.documents.upsert import upsert
+from faunadb.fql.executor.index_lookup import all_documents, authorize_list
 from faunadb.fql.executor.sets import WhereSet, iterate
-from faunadb.fql.runtime.calls import set_predicate_holds
+from faunadb.fql.runtime.calls import call_value, set_predicate_holds
+from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import definition_value
+from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import READ, WRITE, Collection, Doc, Runtime
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
@@ -92,6 +95,32 @@ def create(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
 def create_data(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
     """Create a document like `create()`, treating reserved names such as `id` as plain fields."""
     return writes.create(rt, this.id, data, raw=True)
+
+
+@method(
+    "Collection#",
+    "upsert",
+    "(key: Struct, data: Struct) => $doc",
+    "(key: Struct, data: Struct, update: ($doc => { *: Any })) => $doc",
+    effect=WRITE,
+    extension=True,
+)
+def upsert_(
+    rt: Runtime, this: Collection, key: dict[str, Any], data: dict[str, Any], function: Any = None
+) -> Doc:
+    """Update the document that has the fields `key` of a unique constraint, or create it.
+
+    An existing document is updated with `data`, or with the result of `update` if that is given.
+    """
+
+    def changes(existing: Doc) -> dict[str, Any]:
+        found = data if function is None else call_value(rt, function, (existing,))
+        if type(found) is not dict:
+            raise invalid_argument("update", f"must return an object, not {type_name(found)}")
+        return found
+
+    authorize_list(rt, this.id)
+    return upsert(rt, this.id, key, data, changes)
 
 
 @method("Collection#", "byId", "(id: ID) => Ref<$doc>", effect=READ)

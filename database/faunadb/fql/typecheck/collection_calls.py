@@ -33,7 +33,7 @@ from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
 
 WRITES = {
     **dict.fromkeys(("create", "createData", "replace", "replaceData"), Use.STORED),
-    **dict.fromkeys(("update", "updateData"), Use.MERGED),
+    **dict.fromkeys(("update", "updateData", "upsert"), Use.MERGED),
 }
 """The methods that write a document, and how each uses its argument."""
 
@@ -83,7 +83,7 @@ class CollectionCalls:
         def value(name: str) -> Any:
             return part_node(node, name) or node
 
-        if method == "create" and "id" in fields:
+        if method in ("create", "upsert") and "id" in fields:
             reporter.expect(value("id"), fields.pop("id"), ID)
         ttl = fields.pop("ttl", NULL)
         if ttl != NULL and not coll.document_ttls:

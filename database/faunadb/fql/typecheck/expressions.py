@@ -517,7 +517,7 @@ class _Calls:
             if callee.index is not None:
                 self._collections.check_lookup(callee.coll, callee.index, typed)
             elif name in WRITES:
-                self._collections.check_write(callee.coll, name, typed[0])
+                self._collections.check_write(callee.coll, name, typed[int(name == "upsert")])
         return substitute(signature.result, bound)
 
     def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:
