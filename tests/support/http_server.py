@@ -21,10 +21,26 @@ from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember, ClusterStatus
-from faunadb.node.requests import Caller, Cancel, FeedRequest, OpenedStream, Outcome, Query, Reply
+from faunadb.node.requests import (
+    Caller,
+    Cancel,
+    ChangeList,
+    FeedRequest,
+    OpenedStream,
+    Outcome,
+    Query,
+    Reply,
+)
 from faunadb.node.state.subscriptions import Subscriber, Subscriptions
 from faunadb.node.tenants.budget import MemoryBudget
-from faunadb.store.history.changes import ORDINAL_MAX, KeyRange, collection_key_range
+from faunadb.store.history.changes import (
+    ORDINAL_MAX,
+    Change,
+    KeyRange,
+    changes_in,
+    collection_key_range,
+    packed,
+)
 from faunadb.store.keyspace.keys import document_prefix, suffix
 
 WATCHED = collection_key_range(0, 1024)
@@ -45,6 +61,7 @@ class FakeDatabase:
         self.outcome: Outcome | None = None
         self.subscriptions = Subscriptions()
         self.history: list[tuple[int, int, int]] = []
+        self.written: list[Change] = []
         self.applied = 1000
         self.padding = 0
         self.knows_keys = True
@@ -88,6 +105,12 @@ class FakeDatabase:
         if not request.page_size:
             opened = OpenedStream(WATCHED.start, WATCHED.end, request.start or (1000, ORDINAL_MAX))
             return self._response(msgspec.msgpack.encode(opened))
+        if request.lists_changes:
+            assert request.start is not None
+            later = [each for each in self.written if each.position > request.start]
+            through_us = self.applied if len(later) <= request.page_size else None
+            listed = ChangeList(packed(later[: request.page_size]), through_us)
+            return self._response(msgspec.msgpack.encode(listed))
         events = [
             {"type": "add", "data": f"{doc_id:{self.padding}}", "txn_ts": ts}
             for ts, _, doc_id in request.changes or self.history
@@ -104,6 +127,7 @@ class FakeDatabase:
         """Apply a transaction that writes the given documents in the watched collection."""
         keys = [document_prefix(0, 1024, doc_id) + suffix(ts) for doc_id in doc_ids]
         self.applied = ts
+        self.written += changes_in(ts, keys, WATCHED)
         self.subscriptions.applied(ts, [(key, b"") for key in keys])
 
     def read_here(self, query: Query, reply: Reply) -> None:

@@ -58,7 +58,8 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
     the token's own time. A `page_size` of 0 only opens the source.
 
     `changes` lists the (timestamp, ordinal, document ID) changes that a live stream was notified
-    of. If it is None, the changes are read from history.
+    of. If it is None, the changes are read from history. `is_replay` means that they may be older
+    than the stream's request. With `lists_changes`, the response is a `ChangeList`.
     """
 
     token: str
@@ -66,6 +67,19 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
     start: tuple[int, int] | None = None
     stream: bool = False
     changes: tuple[tuple[int, int, int], ...] | None = None
+    is_replay: bool = False
+    lists_changes: bool = False
+
+
+class ChangeList(msgspec.Struct, frozen=True):
+    """The next changes in the history, for a stream that has missed their notifications.
+
+    If no other change exists up to some timestamp, `complete_through_us` is that timestamp.
+    """
+
+    changes: bytes  # see `store.history.changes.packed`
+    complete_through_us: int | None = None
+    is_expired: bool = False  # the history no longer reaches back to the stream's position
 
 
 class OpenedStream(msgspec.Struct, frozen=True):
@@ -78,6 +92,7 @@ class OpenedStream(msgspec.Struct, frozen=True):
     end: bytes
     position: tuple[int, int]
     by_id: bool = False
+    opened_us: int = 0  # when the caller presented its secret
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):

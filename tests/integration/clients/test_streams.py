@@ -187,6 +187,23 @@ def test_stream_replays_at_most_128_events(connect: Callable[[int], CollectionCl
     assert 129 == len(list(local.client.feed(source).flatten()))
 
 
+def test_stream_survives_a_large_transaction_and_resumes_within_it(
+    connect: Callable[[int], CollectionClient],
+) -> None:
+    local = connect(2)
+    source = local.source()
+    live = Listener(local.endpoint, source, StreamOptions())
+    local.query("${items}.create({n: -1})")
+    live.wait_for(1)
+    local.query("Set.sequence(0, 4200).forEach(n => ${items}.create({n: n}))")
+    local.query("${items}.create({n: 4200})")
+
+    events = live.wait_for(4202)
+    assert [("add", n) for n in range(-1, 4201)] == summarize(events)
+    resumed = Listener(local.endpoint, source, StreamOptions(cursor=events[3900]["cursor"]))
+    assert summarize(events[3901:]) == summarize(resumed.wait_for(301))
+
+
 def test_stream_resumes_after_member_restart() -> None:
     """The driver reconnects with its cursor, and no event is lost or duplicated."""
     with cluster(3) as members:

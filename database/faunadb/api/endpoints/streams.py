@@ -4,12 +4,15 @@
 2. Replay: the events since the stream's start position are read from the local state.
 3. Follow: as the member applies transactions, their changes are converted to events in small
    batches, whenever the client has read the previous output.
-4. End: either an error event ends the response, or the response is aborted and the driver
+4. Catch up: if the changes of a transaction do not fit in the stream's queue, the stream ignores
+   notifications until the queue is empty. It then refills the queue from the history.
+5. End: either an error event ends the response, or the response is aborted and the driver
    reconnects with its cursor.
 
 A stream buffers no events. While the client is not reading, only the positions of changes are
-queued. The stream fails if there are more than `stream_changes_max`, or if its tenant exceeds its
-share of `streams_changes_max`. All streams share the event loop in short time slices.
+queued, up to `stream_changes_max` and its tenant's share of `streams_changes_max`. The stream fails
+if its client reads nothing during `stream_changes_max` transactions. All streams share the event
+loop in short time slices.
 
 Note: the first status event carries the stream's start position, not the member's current one.
 Drivers resume from the cursor of the last event, so a later position would skip the replay after an
@@ -18,11 +21,9 @@ early disconnect.
 
 import asyncio
 import secrets
-import struct
 from collections.abc import Callable, Sequence
 from functools import partial
 from http import HTTPStatus
-from itertools import starmap
 from time import monotonic
 
 import msgspec
@@ -38,19 +39,30 @@ from faunadb.cache import SizedCache
 from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, Cancel, OpenedStream, Outcome, Query
+from faunadb.node.requests import (
+    Caller,
+    Cancel,
+    ChangeList,
+    FeedRequest,
+    OpenedStream,
+    Outcome,
+    Query,
+)
 from faunadb.node.tenants.fair_queue import FairQueue
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import TenantPath
 from faunadb.store.history.changes import (
     ORDINAL_MAX,
+    PACKED_CHANGE,
     Change,
     EventPosition,
     KeyRange,
     ordered_by_id,
+    packed,
 )
 
-REPLAYED_MAX = 128  # a stream that would replay more events fails
+REPLAYED_MAX = 128  # a stream that would replay more events fails, unless it resumes a transaction
+LISTED_MAX = 32_768  # changes per refill, each of which may scan the stream's whole key range
 CHANGES_AT_ONCE = 16
 SLICE_S = 0.002
 PAGE_CACHE_MAX = 64  # pages cached until the next transaction is applied
@@ -58,12 +70,16 @@ PAGE_CACHE_BYTES_MAX = 4 * 1024 * 1024
 TOKEN_CHARS_PER_STREAM = 4096  # a stream keeps its token, so a long one counts as several streams
 READ_MS = 60_000
 _PERMISSION_LOSS = ("permission_loss", "Stream authentication is no longer valid.")
+_OVERFLOW = ("stream_overflow", "Too many events to process.")
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
     b'"rate_limits_hit":[]}'
 )
 _encode = msgspec.json.Encoder().encode
-_CHANGE = struct.Struct("<3Q")  # a queued `Change`
+
+
+class _Event(msgspec.Struct):
+    txn_ts: int | None = None
 
 
 class _Page(msgspec.Struct):
@@ -154,8 +170,7 @@ class Streams:
         if changes is not self._notified:
             self._notified, self._packed = changes, {}
         if by_id not in self._packed:
-            ordered = ordered_by_id(changes) if by_id else changes
-            self._packed[by_id] = b"".join(starmap(_CHANGE.pack, ordered))
+            self._packed[by_id] = packed(ordered_by_id(changes) if by_id else changes)
         return self._packed[by_id]
 
     def ready(self, stream: "Stream") -> None:
@@ -180,9 +195,9 @@ class Streams:
         self.database.unwatch(stream.key_range, stream)
 
     def sweep(self, now_s: float) -> None:
-        """Schedule status events for idle streams. Called once a second."""
+        """Schedule the streams that wait for a status event or for memory. Called once a second."""
         for stream in list(self._open):
-            stream.schedule_status(now_s)
+            stream.tick(now_s)
 
     def abort_all(self) -> None:
         """Abort all streams at shutdown, including those that are opened later."""
@@ -230,6 +245,52 @@ class Streams:
             self._loop.call_soon(self._run)
 
 
+class _Backlog:
+    """The changes that one stream has yet to process, charged to its tenant's share."""
+
+    def __init__(self, shares: Shares, tenant: TenantPath) -> None:
+        self._shares, self._tenant = shares, tenant
+        self._packed = bytearray()
+        self._reserved = self._charged = 0
+
+    def __len__(self) -> int:
+        return len(self._packed) // PACKED_CHANGE.size
+
+    def allows(self, count: int) -> bool:
+        return self._shares.allows(self._tenant, count)
+
+    def reserve(self, count: int) -> None:
+        """Hold room for `count` changes until the next `prepend` or `clear`."""
+        self._reserved = count
+        self._settle()
+
+    def prepend(self, changes: bytes) -> None:
+        self._packed[:0] = changes
+        self.reserve(0)
+
+    def append(self, changes: bytes) -> None:
+        self._packed += changes
+        self._settle()
+
+    def oldest(self, count: int) -> tuple[Change, ...]:
+        first = self._packed[: count * PACKED_CHANGE.size]
+        return tuple(map(Change._make, PACKED_CHANGE.iter_unpack(first)))
+
+    def discard_through(self, position: EventPosition) -> None:
+        while self._packed and PACKED_CHANGE.unpack_from(self._packed)[:2] <= position:
+            del self._packed[: PACKED_CHANGE.size]
+        self._settle()
+
+    def clear(self) -> None:
+        self._packed.clear()
+        self.reserve(0)
+
+    def _settle(self) -> None:
+        held = len(self) + self._reserved
+        self._shares.take(self._tenant, held - self._charged)
+        self._charged = held
+
+
 class Stream:
     """One event stream. Implements `StreamProducer` and `node.state.subscriptions.Subscriber`."""
 
@@ -242,14 +303,15 @@ class Stream:
         tenant: TenantPath,
     ) -> None:
         assert query.feed is not None
-        self._is_revoked, self._tenant = is_revoked, tenant
+        self._is_revoked = is_revoked
         self._streams, self._query, self._feed_request = streams, query, query.feed
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
-        self._by_id = opened.by_id
-        self._changes = bytearray()  # packed with `_CHANGE`
-        self._has_overflowed = False
+        self._by_id, self._opened_us = opened.by_id, opened.opened_us
+        self._backlog = _Backlog(streams.backlogs, tenant)
+        self._is_behind = False  # changes after those in the backlog have been dropped
+        self._unread_transactions = 0  # those that arrived since the client last read
         self._replaying = True
         self._replayed = 0
         self._busy = self._ended = self._status_due = False
@@ -267,6 +329,7 @@ class Stream:
 
     def drained(self) -> None:
         """Resume, because the client has read the pending output."""
+        self._unread_transactions = 0
         if not self._ended:
             self._streams.ready(self)
 
@@ -275,7 +338,7 @@ class Stream:
         if not self._ended:
             self._ended = True
             self._streams.remove(self)
-            self._discard(len(self._changes) // _CHANGE.size)
+            self._backlog.clear()
             if self._busy and self._cancel is not None:
                 asyncio.get_running_loop().call_soon(self._cancel)
 
@@ -286,30 +349,21 @@ class Stream:
         return self._streams.limits.stream_changes_max
 
     def on_changes(self, changes: Sequence[Change]) -> None:
-        if self._ended or self._has_overflowed:
+        if self._ended:
             return
-        streams, count = self._streams, len(changes)
-        fits = len(self._changes) // _CHANGE.size + count <= self.changes_max
-        if fits and streams.backlogs.allows(self._tenant, count):
-            streams.backlogs.take(self._tenant, count)
-            self._changes += streams.pack(changes, by_id=self._by_id)
+        self._unread_transactions += self._sink is not None and self._sink.full
+        backlog, count = self._backlog, len(changes)
+        if self._is_behind or len(backlog) + count > self.changes_max or not backlog.allows(count):
+            self._fall_behind()
         else:
-            self._has_overflowed = True
-        streams.ready(self)
+            backlog.append(self._streams.pack(changes, by_id=self._by_id))
+        self._streams.ready(self)
 
-    def _discard(self, count: int) -> None:
-        """Remove the oldest `count` changes from the backlog."""
-        del self._changes[: count * _CHANGE.size]
-        self._streams.backlogs.release(self._tenant, count)
-
-    def _discard_sent(self) -> None:
-        offsets, count = range(0, len(self._changes), _CHANGE.size), 0
-        for offset in offsets:
-            if _CHANGE.unpack_from(self._changes, offset)[:2] > self._position:
-                break
-            count += 1
-        if count:
-            self._discard(count)
+    def _fall_behind(self) -> None:
+        self._is_behind = True
+        if self._replaying:  # The backlog does not start at the stream's position yet.
+            self._replaying = False
+            self._backlog.clear()
 
     def on_state_replaced(self) -> None:
         sink = self._sink
@@ -327,42 +381,59 @@ class Stream:
         if self._is_revoked():
             self._fail(*_PERMISSION_LOSS)
             return
-        if self._has_overflowed:
-            self._fail("stream_overflow", "Too many events to process.")
+        if self._unread_transactions > self.changes_max:
+            self._fail(*_OVERFLOW)
             return
         if self._busy or sink.full:
             return
-        self._discard_sent()
         if self._replaying:
             self._read(REPLAYED_MAX + 1 - self._replayed, None)
-        elif self._changes:
-            oldest = _CHANGE.iter_unpack(self._changes[: CHANGES_AT_ONCE * _CHANGE.size])
-            self._read(CHANGES_AT_ONCE, tuple(map(Change._make, oldest)))
+        elif self._backlog:
+            self._read(CHANGES_AT_ONCE, self._backlog.oldest(CHANGES_AT_ONCE))
+        elif self._is_behind:
+            self._refill()
         elif self._status_due:
             self._read(1, ())
 
-    def schedule_status(self, now_s: float) -> None:
-        """Schedule a status event if nothing has been sent for `stream_status_s`."""
-        if now_s - self._last_write_s >= self._streams.limits.stream_status_s:
-            self._status_due = True
+    def tick(self, now_s: float) -> None:
+        """Schedule a status event if nothing has been sent for `stream_status_s`, or a refill."""
+        self._status_due |= now_s - self._last_write_s >= self._streams.limits.stream_status_s
+        if self._status_due or self._is_behind:
             self._streams.ready(self)
 
     def _read(self, size: int, changes: tuple[Change, ...] | None) -> None:
-        self._busy = True
-        start = None if changes else tuple(self._position)
         request = msgspec.structs.replace(
-            self._feed_request, page_size=size, start=start, changes=changes
+            self._feed_request,
+            page_size=size,
+            start=None if changes else tuple(self._position),
+            changes=changes,
+            is_replay=changes is not None and any(each.ts <= self._opened_us for each in changes),
         )
-        query = msgspec.structs.replace(self._query, feed=request, timeout_ms=READ_MS)
-        self._cancel = self._streams.read(query, self._on_page)
+        self._submit(request, self._on_page)
 
-    def _on_page(self, outcome: Outcome) -> None:
+    def _refill(self) -> None:
+        """Request the dropped changes, if there is memory for them. Otherwise, `tick` retries."""
+        size = min(LISTED_MAX, self._streams.limits.streams_changes_max // 8)
+        if self._backlog.allows(size):
+            self._backlog.reserve(size)
+            self._is_behind = False  # The changes after the list are queued in the meantime.
+            request = msgspec.structs.replace(
+                self._feed_request, page_size=size, start=tuple(self._position), lists_changes=True
+            )
+            self._submit(request, self._on_list)
+
+    def _submit(self, request: FeedRequest, on_data: Callable[[bytes], None]) -> None:
+        self._busy = True
+        query = msgspec.structs.replace(self._query, feed=request, timeout_ms=READ_MS)
+        self._cancel = self._streams.read(query, partial(self._on_outcome, on_data))
+
+    def _on_outcome(self, on_data: Callable[[bytes], None], outcome: Outcome) -> None:
         self._busy = False
-        if self._ended or self._has_overflowed:  # a status event would skip the dropped changes
+        if self._ended:
             return
         match outcome:
             case QueryResponse(http_status=HTTPStatus.OK):
-                self._send(msgspec.json.decode(outcome.data, type=_Page))
+                on_data(outcome.data)
             case Unavailable():
                 self.on_state_replaced()
             case FaunaError():
@@ -370,9 +441,25 @@ class Stream:
             case _:
                 self._fail(*_PERMISSION_LOSS)
 
-    def _send(self, page: _Page) -> None:
+    def _on_list(self, data: bytes) -> None:
+        listed = msgspec.msgpack.decode(data, type=ChangeList)
+        if listed.is_expired:
+            self._fail(*_OVERFLOW)
+            return
+        if listed.complete_through_us is None:
+            self._is_behind = True
+            self._backlog.clear()
+        else:
+            self._backlog.discard_through(EventPosition(listed.complete_through_us, ORDINAL_MAX))
+        self._backlog.prepend(listed.changes)
+        self._streams.ready(self)
+
+    def _on_page(self, data: bytes) -> None:
+        page = msgspec.json.decode(data, type=_Page)
         events = [bytes(event) for event in page.events]
         failed = bool(events) and events[-1].startswith(b'{"type":"error"')
+        if self._replaying and self._resumes_transaction(events):
+            self._fall_behind()
         if self._replaying:
             self._replayed += len(events) - failed
             if self._replayed > REPLAYED_MAX:
@@ -385,14 +472,21 @@ class Stream:
             self._end()
             return
         self._position = max(self._position, EventPosition(*decode_position(page.cursor)))
+        self._backlog.discard_through(self._position)
         self._replaying = self._replaying and page.has_next
-        if self._status_due and not self._replaying and not self._changes:
+        if self._replaying or self._backlog or self._is_behind:
+            self._streams.ready(self)
+        elif self._status_due:
             self._position = max(
                 self._position, EventPosition(self._streams.database.applied_ts(), ORDINAL_MAX)
             )
             self._write_status()
-        if self._replaying or self._changes:
-            self._streams.ready(self)
+
+    def _resumes_transaction(self, events: Sequence[bytes]) -> bool:
+        """Return whether the first replayed event belongs to the transaction of the cursor."""
+        if self._replayed or not events or self._feed_request.start is None:
+            return False
+        return msgspec.json.decode(events[0], type=_Event).txn_ts == self._feed_request.start[0]
 
     def _write_status(self) -> None:
         self._status_due = False

@@ -2,8 +2,8 @@
 
 `store.history.changes` lists the documents that were written. For each change,
 `fql.executor.set_events` compares the views just before and at its transaction to determine the
-event. Feeds, and streams that are catching up, read the changes from history. A live stream
-supplies the changes that its subscription received.
+event. Feeds, and streams that are replaying, read the changes from history. A live stream supplies
+the changes that its subscription received, or that it has requested as a `ChangeList`.
 
 A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
 points after the last change processed, even if that change failed.
@@ -39,7 +39,7 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
 from faunadb.model.times import format_time
 from faunadb.model.values import Time, resolved
 from faunadb.node.query.past_roles import PastRoles
-from faunadb.node.requests import Caller, FeedRequest, OpenedStream
+from faunadb.node.requests import Caller, ChangeList, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
@@ -49,6 +49,7 @@ from faunadb.store.history.changes import (
     collection_key_range,
     document_key_range,
     ordered_by_id,
+    packed,
     terms_key_range,
 )
 from faunadb.store.horizon import collection_horizon
@@ -94,7 +95,7 @@ class _ResolvedSource(msgspec.Struct, frozen=True):
 
 
 def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
-    """Return a page of events as JSON, or if `page_size` is 0 an `OpenedStream` as MessagePack.
+    """Return a page of events as JSON, or an `OpenedStream` or `ChangeList` as MessagePack.
 
     Raises `InvalidRequest` if the event source is invalid or no longer accessible, and
     `OverBudget`.
@@ -107,9 +108,11 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
         raise InvalidRequest("The event source is nested too deeply.") from None
     if not request.page_size:
         key_range, by_id = source.key_range, feed.context.role not in SERVER_ROLES
-        opened = OpenedStream(key_range.start, key_range.end, source.position, by_id)
+        opened = OpenedStream(key_range.start, key_range.end, source.position, by_id, feed.ts)
         return msgspec.msgpack.encode(opened)
     page = _Page(request, feed, source)
+    if request.lists_changes:
+        return msgspec.msgpack.encode(page.list_changes())
     page.fill()
     return page.encoded()
 
@@ -152,7 +155,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
             f"{collection_name(rt, parts.coll)}. Resume with the original event source, or grant "
             "the privilege."
         )
-    is_live = request.changes is not None
+    is_live = request.changes is not None and not request.is_replay
     past_roles = PastRoles(feed.view, feed.caller, token.privileges, is_live=is_live)
     if is_opening and not may_list_history(rt, parts.coll):
         _check_roles_are_known(rt, past_roles, position.ts, noun)
@@ -242,6 +245,18 @@ class _Page:
             return
         if self._request.changes is None:
             self._position = max(self._position, EventPosition(self._feed.ts, ORDINAL_MAX))
+
+    def list_changes(self) -> ChangeList:
+        """Return up to `page_size` changes without computing their events."""
+        if self._position.ts < collection_horizon(self._collection(), self._feed.ts):
+            return ChangeList(b"", is_expired=True)
+        changes, complete = self._changes()
+        while not changes and not complete:
+            changes, complete = self._changes()
+        size = self._request.page_size
+        complete = complete and len(changes) <= size
+        self._spend(min(size, len(changes)))
+        return ChangeList(packed(changes[:size]), self._feed.ts if complete else None)
 
     def encoded(self) -> bytes:
         """Return the response body for `/feed/1`."""

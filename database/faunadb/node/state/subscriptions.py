@@ -20,7 +20,7 @@ class Subscriber(Protocol):
 
     @property
     def changes_max(self) -> int:
-        """The most changes that the subscriber can queue. It must fail if it receives more.
+        """The most changes that the subscriber can queue. If it gets more, it must drop them all.
 
         Changes beyond the first excess one may be omitted, so that a large transaction does not
         block the event loop.

@@ -90,7 +90,9 @@ class Workers(ABC):
                 done(outcome)
             else:
                 assert outcome.response is not None
-                done(fill_txn_time(outcome.response, ts))
+                response = outcome.response
+                is_final = query.feed is not None or query.export is not None  # and may be binary
+                done(response if is_final else fill_txn_time(response, ts))
 
         self.submit(query, ts, 0, deadline_s, on_result)
 

@@ -12,9 +12,10 @@ Note: a key shows only that something was written. An index build writes entries
 documents, so the caller must compare the versions before and after to decide on an event.
 """
 
+import struct
 from collections.abc import Callable, Iterable, Iterator
 from heapq import nsmallest
-from itertools import islice, repeat
+from itertools import islice, repeat, starmap
 from typing import NamedTuple
 
 import msgspec
@@ -46,6 +47,14 @@ class Change(NamedTuple):
     @property
     def position(self) -> EventPosition:
         return EventPosition(self.ts, self.ordinal)
+
+
+PACKED_CHANGE = struct.Struct("<3Q")
+
+
+def packed(changes: Iterable[Change]) -> bytes:
+    """Encode each change with `PACKED_CHANGE`, which takes far less memory than a tuple."""
+    return b"".join(starmap(PACKED_CHANGE.pack, changes))
 
 
 class KeyRange(msgspec.Struct, frozen=True):

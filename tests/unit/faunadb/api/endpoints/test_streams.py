@@ -5,6 +5,7 @@ import json
 import socket
 import time
 from collections.abc import Callable, Iterator
+from random import Random
 from typing import Any
 
 import h2.config
@@ -163,6 +164,26 @@ def test_slow_client_overflows_without_delaying_others() -> None:
             numbers = [int(event["data"]) for event in events[:-1]]
             assert numbers == list(range(len(numbers)))
             assert len(numbers) < 60
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_reading_client_receives_every_change_of_large_transactions(seed: int) -> None:
+    """Transactions of any size arrive at any time, also while the history is being listed."""
+    random, count = Random(seed), 0
+    limits = Limits(stream_changes_max=10, streams_changes_max=240)
+    with running_server(limits) as server, open_stream(server) as reader:
+        assert_only_initial_queries(server)
+        for ts in range(1001, 1041):
+            if random.random() < 0.3 and server.database.held is None:
+                server.on_loop(lambda: setattr(server.database, "held", []))
+            size = random.choice([1, 1, 3, 11, 70])
+            write_documents(server, ts, *range(count, count + size))
+            count += size
+            if server.database.held is not None and (random.random() < 0.5 or ts == 1040):
+                server.release_held()
+
+        assert list(range(count)) == [int(reader.next()["data"]) for _ in range(count)]
+        wait_until(lambda: server.http_server.state.streams.backlogs.used == 0)
 
 
 def test_loss_of_privileges_ends_the_stream(server: ServerThread) -> None:

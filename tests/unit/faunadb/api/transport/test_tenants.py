@@ -120,11 +120,16 @@ def test_backlogs_of_a_tenants_streams_leave_room_for_another_tenant() -> None:
 
             database.apply_write(1001, *range(100))
             assert 300 == streams.backlogs.used
-            while streams.backlogs.used:  # noqa: ASYNC110 - there is no event for this
+            counts = [0] * 11
+            while counts != [100] * 11:  # the other streams catch up as memory becomes free
+                streams.sweep(streams.now_s())
                 await asyncio.sleep(0)
+                assert streams.backlogs.used <= 400
+                for number, connection in enumerate(connections):
+                    output = connection.take()
+                    assert b'"error"' not in output
+                    counts[number] += output.count(b'"add"')
 
-            outputs = [connection.take() for connection in connections]
-            assert [100] * 2 + [0] * 8 + [100] == [each.count(b'"add"') for each in outputs]
-            assert 8 == sum(b"stream_overflow" in each for each in outputs)
+            assert 0 == streams.backlogs.used
 
     asyncio.run(main())

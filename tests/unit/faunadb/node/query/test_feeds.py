@@ -1,6 +1,7 @@
 """Tests for event feeds and streams, from the event source token to the JSON of `/feed/1`."""
 
 import json
+import math
 from collections.abc import Sequence
 from typing import Any
 
@@ -9,9 +10,10 @@ import pytest
 
 from faunadb.errors import InvalidRequest
 from faunadb.fql.wire.event_cursors import decode_position
+from faunadb.fql.wire.tagged import TIME_SENTINEL
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, FeedRequest, OpenedStream, Outcome, Query
-from faunadb.store.history.changes import Change, KeyRange
+from faunadb.node.requests import Caller, ChangeList, FeedRequest, OpenedStream, Outcome, Query
+from faunadb.store.history.changes import PACKED_CHANGE, Change, KeyRange
 from support.node.cluster import Cluster, Host
 
 ROOT = Caller()
@@ -275,6 +277,41 @@ def test_long_history_is_read_in_worker(host: Host) -> None:
 
     assert isinstance(response, QueryResponse)
     assert 600 == len(json.loads(response.data)["events"])
+
+
+def test_worker_does_not_fill_the_transaction_time_into_a_binary_response(host: Host) -> None:
+    """The key of this document contains the bytes of the placeholder."""
+    doc_id = int.from_bytes(TIME_SENTINEL)
+    host.data(f"C.create({{id: '{doc_id}'}})")
+    source_token = token(host, f"Set.single(C('{doc_id}')).eventSource()")
+    query, responses = Query(b"", feed=FeedRequest(source_token, 0, stream=True)), list[Any]()
+    now_us = host.data("Time.now().toMicros()")
+    host.workers.read(query, now_us, math.inf, responses.append)
+    host.workers.evaluate()()
+
+    assert TIME_SENTINEL in msgspec.msgpack.decode(responses[0].data, type=OpenedStream).start
+
+
+@pytest.mark.parametrize("role", ["admin", "@role/Reader"])
+@pytest.mark.parametrize("source", ["C.all()", "C.byKind('a')", "C.tagged('x')"])
+def test_lists_of_changes_continue_each_other(host: Host, source: str, role: str) -> None:
+    host.data("Role.create({name: 'Reader', privileges: {resource: 'C', actions: {read: true}}})")
+    source_token = token(host, f"{source}.eventSource()")
+    for first, last in ((10, 21), (21, 22), (22, 30)):
+        create = "C.create({id: i, kind: 'a', n: -i, tags: ['x']})"
+        host.data(f"Set.sequence({first}, {last}).forEach(i => {create})")
+    found: list[tuple[int, int, int]] = []
+    listed = ChangeList(b"")
+    while listed.complete_through_us is None:
+        start = found[-1][:2] if found else None
+        request = FeedRequest(source_token, 4, start, stream=True, lists_changes=True)
+        response = request_feed(host, request, Caller(role))
+        assert isinstance(response, QueryResponse)
+        listed = msgspec.msgpack.decode(response.data, type=ChangeList)
+        found += PACKED_CHANGE.iter_unpack(listed.changes)
+
+    assert sorted(found) == found
+    assert list(range(10, 30)) == sorted(doc_id for *_, doc_id in found)
 
 
 def test_read_privilege_changes_produce_add_and_remove_events(host: Host) -> None:
