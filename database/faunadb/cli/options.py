@@ -34,3 +34,12 @@ store_access_options = option_group(
         help="PEM file with additional CA certificates for the object store's endpoint.",
     ),
 )
+retry_option = click.option(
+    "--retry-for",
+    "retry_s",
+    type=click.IntRange(min=0),
+    default=300,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time for which a request is retried while the cluster is unavailable.",
+)

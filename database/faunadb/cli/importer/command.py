@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 import click
 
 from faunadb.cli.connection import Connection, connection_options
-from faunadb.cli.options import option_group, store_access_options
+from faunadb.cli.options import option_group, retry_option, store_access_options
 
 import_options = option_group(
     click.argument("source"),
@@ -52,15 +52,7 @@ import_options = option_group(
         show_default=True,
         help="Number of batches in flight. Use 1 to leave more capacity to other clients.",
     ),
-    click.option(
-        "--retry-for",
-        "retry_s",
-        type=click.IntRange(min=0),
-        default=300,
-        show_default=True,
-        metavar="SECONDS",
-        help="Time for which a request is retried while the cluster is unavailable.",
-    ),
+    retry_option,
     store_access_options,
 )
 
