@@ -88,6 +88,7 @@ nav:
           - how-to/databases.md
           - how-to/limit-tenants.md
           - how-to/streams.md
+          - how-to/upsert.md
           - how-to/bulk-changes.md
           - how-to/import.md
           - how-to/export.md

@@ -14,6 +14,7 @@ import click
 
 from fauna_operator.model.objects import Manifest
 from fauna_plugin import lifecycle, manifests, output
+from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.exporting import export
 from fauna_plugin.client_commands.importing import import_
@@ -346,6 +347,7 @@ for _command in (
     shell,
     export,
     import_,
+    bulk,
     report,
     rotate_root_secret,
     *lifecycle.COMMANDS,

@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVarTuple
 
 from faunadb.api.auth.failures import FailedAuthentications
@@ -142,6 +143,7 @@ class Routes:
             PAGE_PATH: Endpoint(_POST, export.handle),
             "/export/1*": Endpoint(_ANY_METHOD, export.refuse),
             "/import/1": Endpoint(_POST, self.imports.handle),
+            "/bulk/1": Endpoint(_POST, partial(self.imports.handle, is_bulk=True)),
             "/cluster/1": Endpoint(_GET, cluster.members),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
             "/ping": PublicEndpoint(("GET", "HEAD"), cluster.ping),

@@ -1,4 +1,4 @@
-"""Requests to a cluster that are repeated through failovers, for `import` and `export`.
+"""Requests to a cluster that are repeated through failovers, for `import`, `export` and `bulk`.
 
 Note: every request must be safe to repeat.
 """
@@ -27,11 +27,11 @@ class RequestFailed(click.ClickException):
 
 
 class RequestRefused(RequestFailed):
-    """The server refused a request for good. `code` is the error code of the protocol."""
+    """The server refused a request for good. `code` and `summary` are those of the protocol."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, summary: str) -> None:
         super().__init__(message)
-        self.code = code
+        self.code, self.summary = code, summary
 
 
 class ClusterClient:
@@ -77,14 +77,15 @@ class ClusterClient:
         except msgspec.DecodeError as error:
             raise RequestFailed(f"the response is not that of a database: {error}") from None
 
-    def post(self, path: str, body: bytes) -> httpx.Response:
+    def post(self, path: str, body: bytes, *, typecheck: bool = False) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
         give_up_s, backoff_s = None, BACKOFF_S
+        headers = {"x-typecheck": str(typecheck).lower()}
         while True:
             connection = self._connection
             try:
                 response = self._http.post(
-                    connection.endpoint + path, content=body, headers={"x-typecheck": "false"}
+                    connection.endpoint + path, content=body, headers=headers
                 )
             except httpx.HTTPError as error:
                 reason = connection.describe_failure(error)
@@ -109,17 +110,22 @@ class ClusterClient:
     def _retry_reason(self, response: httpx.Response) -> str:
         """Return the message of an error that may pass. Raises `RequestRefused` for any other."""
         try:
-            error = response.json()["error"]
+            body = response.json()
+            error, summary = body["error"], str(body.get("summary", ""))
             code, message = str(error["code"]), str(error["message"])
         except (ValueError, LookupError, TypeError):
-            code, message = "", f"the server responded with HTTP {response.status_code}."
+            code, summary, message = (
+                "",
+                "",
+                f"the server responded with HTTP {response.status_code}.",
+            )
         if response.status_code in _RETRIED:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()
         elif response.status_code == HTTPStatus.NOT_FOUND:
             message = "the server does not support this command; check --endpoint and its version"
-        raise RequestRefused(code, message)
+        raise RequestRefused(code, message, summary)
 
     def _fail_over(self, failed: Connection) -> None:
         with self._lock:

@@ -6,6 +6,7 @@ import click
 
 from faunadb.cli.admin import ADMIN_COMMANDS
 from faunadb.cli.backup.commands import BACKUP_COMMANDS
+from faunadb.cli.bulk.command import bulk
 from faunadb.cli.compact import compact
 from faunadb.cli.dev import dev, dev_ca, dev_member
 from faunadb.cli.export.command import export
@@ -42,7 +43,7 @@ def commands() -> None:
 for _command in (
     *(serve, worker),
     *(dev, dev_member, dev_ca),
-    *(shell, export, import_),
+    *(shell, export, import_, bulk),
     *ADMIN_COMMANDS,
     compact,
     *BACKUP_COMMANDS,

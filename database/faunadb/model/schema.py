@@ -32,6 +32,7 @@ class SystemCollection(IntEnum):
     CREDENTIAL = 8
     SCHEMA_SOURCE = 9  # FSL source files, which queries cannot access.
     IMPORT_RECEIPT = 10  # The outcomes of imported batches, which queries cannot access.
+    BULK_RUN = 11  # The positions of bulk changes, which queries cannot access.
 
 
 ROOT = 0  # The number of the root database.
@@ -218,9 +219,10 @@ KEYS = _indexed_system_collection(
     "database", SystemCollection.KEY, "Key", unique=False
 )  # Indexed by the child database that a key is for.
 IMPORT_RECEIPTS = CollectionDefinition(SystemCollection.IMPORT_RECEIPT, "ImportReceipt")
+BULK_RUNS = CollectionDefinition(SystemCollection.BULK_RUN, "BulkRun")
 # The system collections that are written like user collections, outside the schema.
 SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
-    coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS, IMPORT_RECEIPTS)
+    coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS, IMPORT_RECEIPTS, BULK_RUNS)
 }
 
 # The system collections whose documents a field type can refer to, by type name.

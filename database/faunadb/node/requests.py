@@ -96,7 +96,7 @@ class OpenedStream(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
-    """A query, or a feed, schema, export or import request, with validated headers."""
+    """A query, or a feed, schema, export, import or bulk request, with validated headers."""
 
     body: bytes  # JSON: {"query": …, "arguments": …}
     format: str = "tagged"  # tagged | simple | decorated
@@ -120,6 +120,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     export: ExportRequest | None = None  # set for an export request, whose `body` is empty
     is_import: bool = False  # `body` is that of a request to `/import/1`
     build: BuildStep | None = None  # set only by the leader, for a step of an index build
+    is_bulk: bool = False  # `body` is that of a request to `/bulk/1`
 
 
 class Access(Enum):
@@ -132,7 +133,7 @@ class Access(Enum):
 
 def access_of(query: Query) -> Access:
     """Return what is known about a request without compiling it."""
-    if query.is_import:
+    if query.is_import or query.is_bulk:
         return Access.WRITE
     if query.feed is not None or query.export is not None:
         return Access.READ

@@ -22,6 +22,7 @@ _WITHOUT_HISTORY = (
     SystemCollection.TOKEN,
     SystemCollection.CREDENTIAL,
     SystemCollection.IMPORT_RECEIPT,
+    SystemCollection.BULK_RUN,
 )
 
 

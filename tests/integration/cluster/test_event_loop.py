@@ -216,6 +216,10 @@ def test_guide_updates_and_deletes_a_million_documents(tmp_path: Path) -> None:
             check=False,
         )
 
-        assert f"{['archived'] * 10}\n" == completed.stdout, completed.stderr[-2000:]
-        assert 2000 == completed.stderr.count("next ID:")
+        assert [
+            "Would delete 999,990 of 1,000,000 documents in Order.",
+            "Updated 1,000,000 of 1,000,000 documents in Order.",
+            "Deleted 999,990 of 1,000,000 documents in Order.",
+            str(["archived"] * 10),
+        ] == completed.stdout.splitlines(), completed.stderr[-2000:]
         assert 0 == limit.counter("oom_kill")

@@ -19,7 +19,15 @@ import pytest
 
 from faunadb.disk.space import MIB
 from support.process import shifted_clock, short_history
-from support.process.cluster import PROGRAM, Cluster, MemberProcess, Response, cluster, wait_until
+from support.process.cluster import (
+    PROGRAM,
+    SECRET,
+    Cluster,
+    MemberProcess,
+    Response,
+    cluster,
+    wait_until,
+)
 from support.process.markers import needs_root
 from support.texts import incompressible_text
 
@@ -300,9 +308,11 @@ def test_all_small_documents_of_a_full_volume_can_be_deleted(tmp_path: Path) -> 
         while query(leader, create, first=count, text="x" * 200).status == 200:
             count += 1000
         assert "deletes_only" == leader.status()["writes"]
-        for first in range(0, count, 1000):
-            delete = "Set.sequence(1, 1001).forEach(n => A.byId(first + n)!.delete())"
-            assert query(leader, delete, first=first).data is None
+        delete = "Set.sequence(1, 1001).forEach(n => A.byId(n)!.delete())"
+        assert query(leader, delete).data is None
+        connection = "--endpoint", leader.address.endpoint, "--secret", SECRET
+        output = run_command("bulk", "delete", "A", "--all", *connection)
+        assert f"Deleted {count - 1000:,} of {count - 1000:,} documents in A.\n" == output
         back_up(members, tmp_path / "backups")
         assert query(leader, "A.definition.update({history_days: 0})").data
         wait_for_writes(members)

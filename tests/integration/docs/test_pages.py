@@ -241,7 +241,15 @@ def test_bulk_changes_guide(tmp_path: Path) -> None:
     output = run_page("how-to/bulk-changes.md", tmp_path)
 
     assert str(["archived"] * 10) in output
-    assert 10 == output.count("next ID:")
+    for outcome in ("Would delete 4,990", "Updated 5,000", "Deleted 4,990"):
+        assert f"{outcome} of 5,000 documents in Order.\n" in output
+
+
+def test_upsert_guide(tmp_path: Path) -> None:
+    output = run_page("how-to/upsert.md", tmp_path)
+
+    assert "Ada Lovelace of 1" in output
+    assert "visits: 2" in output
 
 
 @pytest.mark.extended

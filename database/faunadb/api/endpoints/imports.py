@@ -1,4 +1,4 @@
-"""The `/import/1` endpoint. Its requests are evaluated by `fql/importing/`."""
+"""The `/import/1` and `/bulk/1` endpoints, which `fql/importing/` and `fql/bulk.py` evaluate."""
 
 import msgspec
 
@@ -13,7 +13,7 @@ from faunadb.node.requests import Caller, Outcome, Query
 
 
 class _Counts(msgspec.Struct):
-    """The part of a `BatchResult` that is counted. The result of a schema import has none of it."""
+    """The part of a `BatchResult` that is counted. Other results have none of it."""
 
     imported: int = 0
     repeated: int = 0
@@ -23,7 +23,7 @@ class _Counts(msgspec.Struct):
 
 
 class ImportEndpoint:
-    """Submits each batch of an import, and counts its records in `totals`, by outcome."""
+    """Submits each batch, and counts the imported records in `totals`, by outcome."""
 
     def __init__(
         self, database: Database, failures: FailedAuthentications, timeout_ms_max: int
@@ -32,13 +32,16 @@ class ImportEndpoint:
         self._database, self._timeout_ms = database, min(TIMEOUT_MS_DEFAULT, timeout_ms_max)
         self.totals = dict.fromkeys(("imported", "skipped", "expired", "rejected"), 0)
 
-    def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
+    def handle(
+        self, request: Request, caller: Caller, respond: Respond, *, is_bulk: bool = False
+    ) -> None:
         query = Query(
             request.body,
             caller=caller,
             timeout_ms=self._timeout_ms,
             source=request.source,
-            is_import=True,
+            is_import=not is_bulk,
+            is_bulk=is_bulk,
         )
 
         def reply(outcome: Outcome) -> None:

@@ -284,7 +284,10 @@ def _changes_catalog(effects: Effects) -> bool:
         return True
     start = keys.collection_prefix(effects.database, 0)
     end = keys.collection_prefix(effects.database, USER_COLLECTION_MIN)
-    receipts = keys.collection_prefix(effects.database, SystemCollection.IMPORT_RECEIPT)
+    receipts = tuple(
+        keys.collection_prefix(effects.database, coll)
+        for coll in (SystemCollection.IMPORT_RECEIPT, SystemCollection.BULK_RUN)
+    )
     return any(
         start <= prefix < end and not prefix.startswith(receipts) for prefix, _ in effects.writes
     )

@@ -59,7 +59,7 @@ def with_denial(
     elif response.http_status != Forbidden.http_status:
         return response
     elif query.schema is None:
-        attempted = "import" if query.is_import else "export"
+        attempted = "import" if query.is_import else "bulk_change" if query.is_bulk else "export"
     elif query.schema.writes:
         attempted = f"schema.{query.schema.action}"
     else:

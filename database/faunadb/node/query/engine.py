@@ -19,6 +19,7 @@ from faunadb.errors import Forbidden, QueryError, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, with_inherited_settings
+from faunadb.fql.bulk import handle_bulk
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
 from faunadb.fql.executor.computed_index import index_field_evaluator
@@ -314,9 +315,10 @@ class QueryEngine:
             return with_denial(export_response(query, view, context, budget), query, view), view
         if query.schema is not None:
             return with_denial(self._schema(query.schema, view, budget, context), query, view), view
-        if query.is_import:
+        if query.is_import or query.is_bulk:
+            handle = handle_import if query.is_import else handle_bulk
             compiler = compiler_of(view.schema)
-            status, data = handle_import(query.body, view, context, compiler, budget.steps_max)
+            status, data = handle(query.body, view, context, compiler, budget.steps_max)
             response = QueryResponse(status, data, "", 0, view.schema.version)
             return with_denial(response, query, view), view
         prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)

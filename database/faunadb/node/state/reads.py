@@ -79,7 +79,7 @@ class LocalReads:
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
-        if query.is_import:
+        if query.is_import or query.is_bulk:
             return False
         database = self._callers.tenant_of(query.caller).database
         schema = None if database is None else self._state.schemas.cached_latest(database)

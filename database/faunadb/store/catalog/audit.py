@@ -24,6 +24,7 @@ AUDITED: dict[int, str] = {
     SystemCollection.CREDENTIAL: "credential",
     SystemCollection.SCHEMA_SOURCE: "schema_file",
     SystemCollection.IMPORT_RECEIPT: "import_batch",
+    SystemCollection.BULK_RUN: "bulk_change",
 }
 
 

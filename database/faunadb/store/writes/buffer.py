@@ -226,7 +226,8 @@ class Buffer:
             raise QueryError(
                 "invalid_request",
                 f"Transaction exceeded limit: got {logged} bytes, "
-                f"limit {TRANSACTION_BYTES_MAX} bytes",
+                f"limit {TRANSACTION_BYTES_MAX} bytes. Split it into batches. The command "
+                "`faunadb bulk` or `kubectl fauna bulk` does that for updates and deletes.",
             )
 
     def discard_writes(self, prefixes: Iterable[bytes]) -> None:

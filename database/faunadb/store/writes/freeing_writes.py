@@ -2,7 +2,8 @@
 
 Such a transaction deletes documents or definitions, drops indexes or shortens a collection's
 history. It may also rewrite other definitions, as a schema push does, but it writes no document or
-index entry and starts no index build. See safety rule 21 in `docs/internals/safety.md`.
+index entry and starts no index build. The position of a bulk change is exempt, so that a bulk
+delete can run. See safety rule 21 in `docs/internals/safety.md`.
 """
 
 import math
@@ -14,13 +15,16 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import collection_definition, visible
 from faunadb.store.writes.buffer import Buffer
 
+_BULK_RUN = SystemCollection.BULK_RUN.to_bytes(4, "big")
+
 
 def only_frees_space(buffer: Buffer) -> bool:
     """Return True if the buffered writes only free space, or if there are none."""
     if buffer.schema_changed:
         return _schema_change_frees_space(buffer)
-    for entry in buffer.own.values():  # noqa: SIM110 - faster than all() for a few writes
-        if entry.raw != mvcc.DELETED:
+    for prefix, entry in buffer.own.items():
+        is_position = prefix[keys.OWNER] == _BULK_RUN and prefix.startswith(keys.DOCUMENTS)
+        if entry.raw != mvcc.DELETED and not is_position:
             return False
     return True
 

@@ -101,7 +101,7 @@ def test_transaction_limit_counts_the_uncompressed_size() -> None:
     view = StoreHarness().view()
     for doc_id in (1, 2):
         view.put(THING, doc_id, {"text": "x" * (7 * MIB)}, None)
-    with pytest.raises(QueryError, match="Transaction exceeded limit"):
+    with pytest.raises(QueryError, match=r"^Transaction exceeded limit: .*`faunadb bulk`"):
         view.put(THING, 3, {"text": "x" * (7 * MIB)}, None)
 
 

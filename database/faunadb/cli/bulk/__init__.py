@@ -1,0 +1,1 @@
+"""The `faunadb bulk` commands, which update or delete many documents in batches."""

@@ -1,0 +1,87 @@
+"""The options and help text of `faunadb bulk`, which `kubectl fauna bulk` shares.
+
+Note: `faunadb serve` imports this module, so the implementation is imported only when it runs.
+"""
+
+from typing import Any
+
+import click
+
+from faunadb.cli.connection import Connection, connection_options
+from faunadb.cli.options import option_group, retry_option
+from faunadb.fql.wire.bulk import BATCH_SIZE_MAX
+
+BULK_HELP = """Update or delete any number of documents, in batches.
+
+Each batch is one transaction. If the command is interrupted, run it again to resume: no document is
+changed twice. An admin secret is required.
+"""
+delete_options = option_group(
+    click.argument("collection"),
+    click.option(
+        "--where",
+        default="",
+        metavar="PREDICATE",
+        help="FQL predicate that selects the documents, such as '.status == \"closed\"'.",
+    ),
+    click.option("--all", "everything", is_flag=True, help="Select every document."),
+    click.option(
+        "--dry-run", is_flag=True, help="Try and count the changes, but do not keep them."
+    ),
+    click.option(
+        "--restart",
+        is_flag=True,
+        help="Discard the progress of an interrupted run, and begin at the first document.",
+    ),
+    click.option(
+        "--batch-size",
+        type=click.IntRange(1, BATCH_SIZE_MAX),
+        default=1000,
+        show_default=True,
+        help="Documents that one transaction examines. Large documents make a batch end sooner.",
+    ),
+    retry_option,
+)
+update_options = option_group(
+    delete_options,
+    click.option(
+        "--set",
+        "fields",
+        required=True,
+        metavar="OBJECT",
+        help="FQL object to pass to `update`. It can refer to the document as `doc`, as in "
+        "'{ total: doc.total + 1 }'.",
+    ),
+)
+
+
+def run(connection: Connection, options: dict[str, Any]) -> None:
+    """Run with the values of `update_options` or `delete_options`."""
+    from faunadb.cli.bulk.run import Options, run_bulk  # noqa: PLC0415 - see the note above
+
+    if options.pop("everything") == bool(options["where"].strip()):
+        raise click.UsageError("pass either --where or --all")
+    if options["restart"] and options["dry_run"]:
+        raise click.UsageError("--restart and --dry-run are mutually exclusive")
+    run_bulk(connection, Options(**options))
+
+
+@click.group(help=BULK_HELP)
+def bulk() -> None:
+    pass
+
+
+@bulk.command()
+@update_options
+@connection_options
+def update(connection: Connection, **options: Any) -> None:
+    """Update the selected documents of COLLECTION."""
+    run(connection, options)
+
+
+@bulk.command()
+@delete_options
+@connection_options
+def delete(connection: Connection, **options: Any) -> None:
+    """Delete the selected documents of COLLECTION. This also works on a full cluster."""
+    run(connection, options)

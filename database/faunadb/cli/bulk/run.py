@@ -1,0 +1,100 @@
+"""The sequence of a bulk change: the check of its code, its batches and the summary.
+
+The server keeps the position (`fql/bulk.py`), so every request is safe to repeat.
+"""
+
+from contextlib import closing
+from dataclasses import dataclass
+
+import click
+import msgspec
+
+from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused
+from faunadb.cli.connection import Connection
+from faunadb.cli.progress import ProgressLine
+from faunadb.fql.runtime.names import is_identifier
+from faunadb.fql.wire.bulk import PATH, BulkChange, BulkProgress, BulkRequest, Step
+from faunadb.model.times import format_time
+from faunadb.model.values import Time
+
+
+@dataclass(frozen=True)
+class Options:
+    """The options of the command, which `command.py` describes. `fields` is None to delete."""
+
+    collection: str
+    where: str
+    dry_run: bool
+    restart: bool
+    batch_size: int
+    retry_s: int
+    fields: str | None = None
+
+
+def run_bulk(connection: Connection, options: Options) -> None:
+    """Apply the change and print a summary. Raises `RequestFailed`."""
+    with closing(_Run(connection, options)) as run, closing(ProgressLine()) as line:
+        run.discover_members()
+        run.check_code()
+        if options.restart:
+            run.end(None)
+        progress = run.begin()
+        if progress.examined:
+            started = format_time(Time.from_micros(progress.started_us))
+            click.echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
+        while progress.next_id is not None:
+            progress = run.batch(progress)
+            line.show(f"{run.summary(progress)} ...")
+        line.close()
+        click.echo(f"{run.summary(progress)}.")
+        if not options.dry_run:
+            run.end(progress)  # Only now does the same command start a new run.
+
+
+class _Run(ClusterClient):
+    """The requests of one bulk change."""
+
+    advice = "Run the same command again to resume."
+
+    def __init__(self, connection: Connection, options: Options) -> None:
+        super().__init__(connection, options.retry_s)
+        self._options = options
+        call = "delete()" if options.fields is None else f"update(\n{options.fields.strip()}\n)"
+        where = options.where.strip() or "_ => true"
+        self._change = BulkChange(options.collection, where, f"doc => doc.{call}")
+
+    def check_code(self) -> None:
+        """Have the code parsed and type checked, so that a misspelled field selects nothing."""
+        change, name = self._change, self._change.collection
+        coll = name if is_identifier(name) else f"Collection({msgspec.json.encode(name).decode()})"
+        query = f"if (false) {coll}.where(\n{change.where}\n).forEach({change.action})"
+        try:
+            self.post("/query/1", msgspec.json.encode({"query": query}), typecheck=True)
+        except RequestRefused as error:
+            raise RequestFailed(f"nothing was changed: {error.summary or error.message}") from None
+
+    def begin(self) -> BulkProgress:
+        return self.post_json(PATH, self._body("begin", None), BulkProgress)
+
+    def batch(self, progress: BulkProgress) -> BulkProgress:
+        try:
+            return self.post_json(PATH, self._body("batch", progress), BulkProgress)
+        except RequestRefused as error:
+            raise RequestFailed(
+                f"{error.message}\nThis batch was not applied. {self.summary(progress)} before it. "
+                "After you have removed the cause, run the same command again."
+            ) from None
+
+    def end(self, progress: BulkProgress | None) -> None:
+        self.post(PATH, self._body("end", progress))
+
+    def summary(self, progress: BulkProgress) -> str:
+        options = self._options
+        verb = "delete" if options.fields is None else "update"
+        outcome = f"Would {verb}" if options.dry_run else f"{verb.capitalize()}d"
+        counts = f"{progress.changed:,} of {progress.examined:,}"
+        return f"{outcome} {counts} documents in {options.collection}"
+
+    def _body(self, step: Step, progress: BulkProgress | None) -> bytes:
+        size, dry_run = self._options.batch_size, self._options.dry_run
+        return msgspec.json.encode(BulkRequest(self._change, step, progress, size, dry_run))

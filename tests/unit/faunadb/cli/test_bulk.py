@@ -1,0 +1,174 @@
+"""Tests of `faunadb bulk` and `kubectl fauna bulk`, with a query engine as the server."""
+
+import json
+from collections.abc import Callable
+from contextlib import nullcontext
+
+import httpx
+import pytest
+from click.testing import CliRunner
+
+from fauna_plugin.__main__ import commands
+from fauna_plugin.client_commands import bulk
+from faunadb.node.requests import Query
+from support.fql.engine_store import EngineStore, caller_of
+from support.importing import InProcess
+
+INCREMENT = "update", "A", "--where", ".n % 2 == 0", "--set", "{ count: doc.count + 1 }"
+ONCE = [1, 0] * 5
+REQUESTS = 6  # the beginning, four batches of three documents, and the end
+
+
+class Server:
+    """Ten documents. `after` is called with the number of each evaluated bulk request."""
+
+    def __init__(self) -> None:
+        self.store, self.who, self.requests = EngineStore(), "admin", 0
+        self.after: Callable[[int], httpx.Response | None] = lambda _: None
+        fields = "{ n: { signature: 'Int' }, count: { signature: 'Int' } }"
+        self.store.data(f"Collection.create({{ name: 'A', fields: {fields} }})")
+        self.store.data("Set.sequence(0, 10).forEach(n => A.create({ id: n, n: n, count: 0 }))")
+
+    def handle(self, request: httpx.Request) -> httpx.Response:
+        is_bulk = request.url.path == "/bulk/1"
+        typecheck = request.headers["x-typecheck"] == "true"
+        caller = caller_of(self.who)
+        query = Query(request.content, "simple", caller, typecheck=typecheck, is_bulk=is_bulk)
+        answer = self.store.respond(query, commit=True)
+        data = json.loads(answer.data)
+        content = data if answer.http_status < 300 else {"error": data, "summary": answer.summary}
+        self.requests += is_bulk
+        replaced = self.after(self.requests) if is_bulk else None
+        return replaced or httpx.Response(answer.http_status, json=content)
+
+    def run(self, verb: str, *arguments: str, status: int = 0) -> str:
+        line = ["bulk", verb, "orders", *arguments, "--batch-size", "3"]
+        result = CliRunner().invoke(commands, line, catch_exceptions=False)
+        assert status == result.exit_code, result.output
+        return result.output
+
+    def lose_response(self, number: int, status: int) -> None:
+        self.after = lambda each: httpx.Response(status) if each == number else None
+
+    def counts(self) -> list[int]:
+        return list(self.store.data("A.all().map(.count).toArray()"))
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> Server:
+    found = Server()
+    connection = InProcess("http://tunnel", "root", is_forwarded=True, handle=found.handle)
+    monkeypatch.setattr(bulk, "connect", lambda *_: nullcontext(connection))
+    return found
+
+
+def test_finished_command_applies_again(server: Server) -> None:
+    assert "Updated 5 of 10 documents in A.\n" == server.run(*INCREMENT)
+    assert REQUESTS == server.requests
+    server.run(*INCREMENT)
+
+    assert [2, 0] * 5 == server.counts()
+
+
+@pytest.mark.parametrize("number", range(1, REQUESTS + 1))
+def test_retried_request_changes_no_document_twice(server: Server, number: int) -> None:
+    server.lose_response(number, 503)
+
+    assert "Updated 5 of 10" in server.run(*INCREMENT)
+    assert ONCE == server.counts()
+
+
+@pytest.mark.parametrize("number", range(1, REQUESTS))
+def test_interrupted_command_resumes(server: Server, number: int) -> None:
+    server.lose_response(number, 500)
+    server.run(*INCREMENT, status=1)
+
+    assert "Would update 5 of 10" in server.run(*INCREMENT, "--dry-run")
+    assert "Updated 5 of 10" in server.run(*INCREMENT)
+    assert ONCE == server.counts()
+
+
+def test_restart_discards_the_position(server: Server) -> None:
+    server.lose_response(2, 500)
+    server.run(*INCREMENT, status=1)
+    server.run(*INCREMENT, "--restart")
+
+    assert [2, 0, 2, *ONCE[3:]] == server.counts()
+
+
+def test_command_stops_if_another_one_has_finished_its_run(server: Server) -> None:
+    def run_another(number: int) -> None:
+        if number == 2:
+            server.run(*INCREMENT)
+
+    server.after = run_another
+
+    assert "Another command has finished" in server.run(*INCREMENT, status=1)
+    assert ONCE == server.counts()
+
+
+def test_failed_document_is_named_and_its_batch_is_discarded(server: Server) -> None:
+    update = "update", "A", "--all", "--set", "{ count: doc.count + 1 + 0 / (doc.n - 4) }"
+
+    assert "ID 4 failed" in server.run(*update, "--dry-run", status=1)
+    assert [0] * 10 == server.counts()
+    assert "ID 4 failed" in server.run(*update, status=1)
+    assert [1] * 3 + [0] * 7 == server.counts()
+    server.store.data("A.byId(4)!.update({ n: 5 })")
+    server.run(*update)
+    assert [1] * 10 == server.counts()
+
+
+def test_run_ends_although_documents_are_created(server: Server) -> None:
+    def create(_: int) -> None:
+        server.store.data("Set.sequence(0, 5).forEach(n => A.create({ n: n, count: 7 }))")
+
+    server.after = create
+
+    assert "Deleted 10 of 10" in server.run("delete", "A", "--all")
+    assert {7} == set(server.counts())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "status", "text"),
+    [
+        (("A", "--where", ".cuont != 1"), 1, "does not have field `cuont`"),
+        (("A", "--where", ".n =="), 1, "nothing was changed"),
+        (("A", "--where", "true"), 1, "nothing was changed"),
+        (("A", "--where", "d => d.delete() == null"), 1, "ID 0 failed"),
+        (("Key", "--all"), 1, "does not exist"),
+        (("B", "--all"), 1, "Unbound variable `B`"),
+        (("A",), 2, "either --where or --all"),
+        (("A", "--where", " "), 2, "either --where or --all"),
+        (("A", "--all", "--where", ".n == 1"), 2, "either --where or --all"),
+    ],
+)
+def test_mistake_deletes_nothing(
+    server: Server, arguments: tuple[str, ...], status: int, text: str
+) -> None:
+    assert text in server.run("delete", *arguments, status=status)
+    assert [0] * 10 == server.counts()
+
+
+@pytest.mark.parametrize("who", ["server", "server-readonly"])
+def test_only_an_admin_may_run_it(server: Server, who: str) -> None:
+    server.who = who
+
+    assert "requires an admin secret" in server.run("delete", "A", "--all", status=1)
+
+
+def test_only_a_delete_is_admitted_by_a_full_cluster(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    admitted, commit = [], server.store.world.commit
+    monkeypatch.setattr(
+        server.store.world,
+        "commit",
+        lambda each: admitted.append(each.only_deletes) or commit(each),
+    )
+
+    server.run(*INCREMENT)
+    assert [True, False, False, False, True, True] == admitted
+    admitted.clear()
+    server.run("delete", "A", "--where", ".n > 4")
+    assert [True] * REQUESTS == admitted
