@@ -20,6 +20,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 
 import struct
 from collections.abc import Callable, Sequence
+from types import GenericAlias
 from typing import Annotated, Any
 
 import msgspec
@@ -106,9 +107,7 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
     >>> fields_decoder(["b", "x"])(encode_value({"a": [1], "b": Date(2)}))
     (Date(2), None)
     """
-    fields = [(f"f{n}", Any, msgspec.field(default=None, name=key)) for n, key in enumerate(names)]
-    selected = msgspec.defstruct("Selected", fields, gc=False)
-    decode = msgspec.msgpack.Decoder(selected, ext_hook=_from_ext_resolved).decode
+    decode = msgspec.msgpack.Decoder(_selected(names), ext_hook=_from_ext_resolved).decode
     as_tuple = msgspec.structs.astuple
 
     def decode_selected(data: bytes) -> tuple[Value, ...]:
@@ -118,6 +117,30 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
             raise Malformed(f"cannot decode fields: {error}") from error
 
     return decode_selected
+
+
+def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[tuple[Value, ...]]]:
+    """Return a function like that of `fields_decoder` that decodes many objects in one call.
+
+    >>> block_decoder(["a"])([encode_value({"a": 1, "b": 2}), encode_value({})])
+    [(1,), (None,)]
+    """
+    kind = GenericAlias(list, _selected(names))
+    decode = msgspec.msgpack.Decoder(kind, ext_hook=_from_ext_resolved).decode
+
+    def decode_block(objects: list[bytes]) -> list[tuple[Value, ...]]:
+        array = b"".join([b"\xdd", len(objects).to_bytes(4), *objects])
+        try:
+            return list(map(msgspec.structs.astuple, decode(array)))
+        except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
+            raise Malformed(f"cannot decode fields: {error}") from error
+
+    return decode_block
+
+
+def _selected(names: Sequence[str]) -> type[msgspec.Struct]:
+    fields = [(f"f{n}", Any, msgspec.field(default=None, name=key)) for n, key in enumerate(names)]
+    return msgspec.defstruct("Selected", fields, gc=False)
 
 
 def _from_ext_resolved(code: int, data: memoryview) -> Any:

@@ -12,6 +12,7 @@ transaction's timestamp.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Self
 
 import msgspec
@@ -276,8 +277,10 @@ class QueryView:
     ) -> DocumentRows:
         """Return the documents that `scan` yields, without decoding them."""
         start, end = collection_range(self.schema.scope, coll, lower, upper)
-        pairs = self._live(start, end, reverse=reverse, past=self._historical_ts(at, coll))
-        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter)
+        past = self._historical_ts(at, coll)
+        pairs = self._live(start, end, reverse=reverse, past=past)
+        blocks = None if reverse else partial(self._buffer.live_blocks, start, end, past)
+        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter, blocks)
 
     def scan_index(
         self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None

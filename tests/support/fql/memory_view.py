@@ -133,6 +133,9 @@ class _Rows:
     def counts(self) -> Iterator[int]:
         return (1 for _ in self._rows)
 
+    def blocks(self) -> None:
+        return None
+
     def document(self, row: Document) -> Document:
         return row
 

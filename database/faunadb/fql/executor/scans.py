@@ -34,7 +34,7 @@ SELECTED_FIELDS_MAX = 8  # The fields that a scan decodes separately.
 # A term of one of these types is identical to the field that it matches. An object need not have
 # the same field order, and a Long is read back as an Int.
 _EXACT_TERMS = frozenset({str, int, bool, Time, Date, Ref})
-_CONVERTED = frozenset({dict, list, Ref})  # The stored types that differ from run-time values.
+CONVERTED = frozenset({dict, list, Ref})  # The stored types that differ from run-time values.
 _IN_DOCUMENT, _NOT_STORED = -1, -2  # The slots of names that are not in `Doc.values`.
 
 
@@ -58,16 +58,16 @@ def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: i
 class _Scan:
     """The common part of both kinds of scan. It implements `state.Scan`."""
 
-    __slots__ = ("_base_at", "_coll", "_reader", "_slots", "at", "epoch")
+    __slots__ = ("_base_at", "_slots", "at", "coll", "epoch", "reader")
 
     def __init__(self, rt: Runtime, reader: Context, coll: int, at: int | None) -> None:
         self.epoch, self.at = rt.epoch, at
-        self._reader, self._coll, self._base_at = reader, coll, rt.base_at
+        self.reader, self.coll, self._base_at = reader, coll, rt.base_at
         self._slots: dict[str, int] = {}  # The position in `Doc.values` of each name used so far.
 
     def is_current(self, rt: Runtime) -> bool:
         return (
-            rt.context is self._reader
+            rt.context is self.reader
             and rt.epoch == self.epoch
             and rt.at is self.at
             and rt.base_at is self._base_at
@@ -79,7 +79,7 @@ class _Scan:
             return NOT_SCANNED
         slot = self._slots.get(name)
         if slot is None:
-            is_stored = _is_stored_field(rt, self._coll, name)
+            is_stored = is_stored_field(rt, self.coll, name)
             slot = self._slots[name] = self._find_slot(name) if is_stored else _NOT_STORED
         if slot >= 0:
             values = doc.values
@@ -90,7 +90,7 @@ class _Scan:
             value = document.data.get(name)
         else:
             return NOT_SCANNED
-        return from_stored(value, rt, doc.at) if type(value) in _CONVERTED else value
+        return from_stored(value, rt, doc.at) if type(value) in CONVERTED else value
 
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
         raise NotImplementedError
@@ -119,7 +119,7 @@ class CollectionScan(_Scan):
 
     def elements(self, rt: Runtime, doc_at: int | None) -> Iterator[tuple[Doc, int]]:
         """Yield each document, which retains the read time `doc_at`, and its ID."""
-        coll, view, counted = self._coll, rt.view, rt.run_as(self._reader, counts_reads, rt)
+        coll, view, counted = self.coll, rt.view, rt.run_as(self.reader, counts_reads, rt)
         for doc_id, row in self._rows:
             rt.steps_left -= ROW_STEPS
             if rt.steps_left < 0:
@@ -172,7 +172,7 @@ class IndexScan(_Scan):
         self, rt: Runtime, rows: Iterable[tuple[int, list[Any]]], doc_at: int | None
     ) -> Iterator[tuple[Doc, list[Any]]]:
         """Yield each document, which retains the read time `doc_at`, and its position."""
-        coll, view, reader = self._coll, rt.view, self._reader
+        coll, view, reader = self.coll, rt.view, self.reader
         counted = rt.run_as(reader, counts_reads, rt)
         for doc_id, values in rows:
             rt.steps_left -= INDEX_ROW_STEPS
@@ -205,7 +205,7 @@ class IndexScan(_Scan):
         return values
 
 
-def _is_stored_field(rt: Runtime, coll: int, name: str) -> bool:
+def is_stored_field(rt: Runtime, coll: int, name: str) -> bool:
     """Return whether `doc.name` is the stored field `name`, and not built in or computed."""
     return (
         name.isidentifier()

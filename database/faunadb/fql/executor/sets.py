@@ -23,11 +23,19 @@ the inner sets of `flatMap`.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import islice
 from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.aggregates import Aggregate, Column, DistinctValues, aggregate_groups
+from faunadb.fql.executor.blocks import (
+    BlockScan,
+    Stage,
+    batches,
+    block_scan,
+    count_blocks,
+    even_columns,
+    fields_of,
+)
 from faunadb.fql.executor.scans import (
     INDEX_ROW_STEPS,
     CollectionScan,
@@ -38,8 +46,10 @@ from faunadb.fql.executor.scans import (
 from faunadb.fql.executor.sorting import (
     BY_VALUE,
     Batches,
+    Cutoff,
     Orderings,
     first_rows,
+    key_functions,
     keyed_rows,
     ordered,
     rows_after,
@@ -52,10 +62,9 @@ from faunadb.fql.runtime.documents import document_value, read_at
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Doc, Runtime, SetValue
 from faunadb.fql.runtime.view import DocumentRows, IndexRows
-from faunadb.model.schema import Bound, IndexDefinition
+from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
-COLUMN_BATCH = 256  # The elements that an aggregate holds at a time.
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -88,7 +97,19 @@ class AllSet(SetValue):
             return CollectionScan(rt, reader, self.coll, at, rows).elements(rt, self.at)
         return self._authorized(rt, rows, reader, at)
 
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
+        fields = fields_of(rt, self.coll, stages) if self.coll >= USER_COLLECTION_MIN else None
+        if fields is None or (opened := self._open(rt, after)) is None:
+            return None
+        rows, reader, at = opened
+        if not is_unrestricted(rt, reader, self.coll, at) or (blocks := rows.blocks()) is None:
+            return None
+        scan = CollectionScan(rt, reader, self.coll, at, rows)
+        return BlockScan(scan, blocks, stages, fields=fields, doc_at=self.at, after=after)
+
     def count(self, rt: Runtime) -> int:
+        if (scan := block_scan(rt, self, None)) is not None:
+            return count_blocks(rt, self, scan)
         opened = self._open(rt, None)
         if opened is None:
             return 0
@@ -284,6 +305,11 @@ class WhereSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if (scan := block_scan(rt, self, after)) is not None:
+            yield from scan.elements(rt)
+            if scan.is_finished:
+                return
+            after = scan.position
         function, at = self.function, self.at
         for element in self.source.elements(rt, after):
             found = call_set_callback(rt, function, (element[0],), at)
@@ -291,6 +317,15 @@ class WhereSet(SetValue):
                 yield element
             elif found is not False and found is not None:
                 raise add_callback_frame(type_mismatch("Boolean", type_name(found)), function)
+
+    def count(self, rt: Runtime) -> int:
+        scan = block_scan(rt, self, None)
+        return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
+
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
+        return block_scan(
+            rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
+        )
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
@@ -305,8 +340,18 @@ class MapSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        if (scan := block_scan(rt, self, after)) is not None:
+            yield from scan.elements(rt)
+            if scan.is_finished:
+                return
+            after = scan.position
         for value, position in self.source.elements(rt, after):
             yield call_set_callback(rt, self.function, (value,), self.at), position
+
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
+        return block_scan(
+            rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
+        )
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
@@ -456,8 +501,8 @@ class GroupSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         functions = [self.key, *(function for _, _, function in self.aggregates)]
-        batches = columns_of(rt, self.source, functions, self.at)
-        groups = aggregate_groups(rt, self.key, self.aggregates, batches)
+        columns = even_columns(batches(rt, self.source, functions, self.at))
+        groups = aggregate_groups(rt, self.key, self.aggregates, columns)
         return ArraySet(groups[::-1] if self.backward else groups).elements(rt, after)
 
     def reverse(self) -> SetValue:
@@ -481,15 +526,17 @@ class OrderSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         orderings, left = self.orderings or BY_VALUE, self.needed
+        cutoff = Cutoff(orderings)
 
         def read(position: Any) -> Batches:
-            return keyed_rows(rt, self.source.elements(rt, position), orderings, self.at)
+            found = batches(rt, self.source, key_functions(orderings), self.at, position)
+            return keyed_rows(rt, found, cutoff)
 
         while left != 0:
             # The largest page reads one element ahead.
             count = ELEMENTS_MAX + 1 if left is None else min(left, ELEMENTS_MAX + 1)
-            batches = read(None) if after is None else rows_after(read, orderings, *after[1:])
-            rows = first_rows(batches, orderings, count)
+            found = read(None) if after is None else rows_after(read, orderings, *after[1:])
+            rows = first_rows(found, orderings, count, cutoff)
             for offset, row in enumerate(rows, 1 if after is None else after[0] + 1):
                 after = [offset, row[:-2], row[-1]]
                 yield row[-2], after
@@ -569,23 +616,11 @@ def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:
         yield item
 
 
-def columns_of(
-    rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None
-) -> Iterator[list[Column]]:
-    """Yield the results of each function for a batch of elements. None selects the element."""
-    elements = source.elements(rt, None)
-    while items := [item for item, _ in islice(elements, COLUMN_BATCH)]:
-        yield [
-            items if f is None else [call_set_callback(rt, f, (item,), at) for item in items]
-            for f in functions
-        ]
-
-
 def values_of(rt: Runtime, source: SetValue, function: Any, at: int | None) -> Iterator[Column]:
     """Yield the results of `function` in batches, or the elements themselves if it is None."""
     if function is None and type(source) is MapSet:
         return values_of(rt, source.source, source.function, source.at)
-    return (values for (values,) in columns_of(rt, source, (function,), at))
+    return (values for (values,) in even_columns(batches(rt, source, (function,), at)))
 
 
 Page = tuple[list[Any], Any]
@@ -621,6 +656,17 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
     items: list[Any] = []
     next_after = None
     left = step = max(size, WHERE_BATCH_MIN)
+    if isinstance(source.source, AllSet) and size and (scan := block_scan(rt, source, after)):
+        for value, position in scan.elements(rt):
+            if len(items) == size:
+                return items, next_after
+            items.append(value)
+            next_after = position
+            if len(items) == size:
+                scan.rows_max = scan.row_count + _where_batch(step, scan.row_count)[0]
+        if scan.is_finished:
+            return items, None
+        after, (left, step) = scan.position, _where_batch(step, scan.row_count)
     for value, position in source.source.elements(rt, after):
         if left == 0:
             if len(items) == size:
@@ -633,6 +679,13 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
             items.append(value)
             next_after = position
     return items, None
+
+
+def _where_batch(step: int, count: int) -> tuple[int, int]:
+    """Return the rest and the size of the batch after `count` elements. The first has `step`."""
+    while count > step:
+        count, step = count - step, min(step * 4, ELEMENTS_MAX)
+    return step - count, step
 
 
 def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:

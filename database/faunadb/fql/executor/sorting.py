@@ -5,16 +5,14 @@ A set of any size is sorted in passes over its source. Each pass keeps only the 
 follow the last row of the previous pass, so a cursor needs only that row's keys and position.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterable, Sequence
 from operator import ge, itemgetter, le
 from typing import Any
 
-from faunadb.fql.runtime.calls import call_set_callback
-from faunadb.fql.runtime.comparison import sort_key
+from faunadb.fql.executor.blocks import Batch, batches_of
+from faunadb.fql.runtime.comparison import has_free_sort_keys, sort_candidates, sort_key
 from faunadb.fql.runtime.state import Runtime
 
-SORT_BATCH = 256  # The elements that a sort reads before it discards those that it does not need.
 KEY_STEPS = 8  # Computing and comparing one sort key.
 Orderings = tuple[tuple[Any, bool], ...]  # Pairs of a key function or None, and "is descending".
 BY_VALUE: Orderings = ((None, False),)  # The orderings of `order()` without arguments.
@@ -22,29 +20,51 @@ Row = tuple[Any, ...]
 Batches = Iterable[list[Row]]
 
 
+class Cutoff:
+    """The first sort `key` of the last row that a pass keeps, or None while it keeps every row.
+
+    A row is needed only if `accepts(key, its first sort key)`.
+    """
+
+    def __init__(self, orderings: Orderings) -> None:
+        self.key: Any = None
+        self.accepts = le if orderings[0][1] else ge
+
+
 def ordered(rt: Runtime, items: list[Any], orderings: Orderings, at: int | None) -> list[Any]:
     """Return the items in stable sorted order. Without orderings, sort by the values themselves."""
     orderings = orderings or BY_VALUE
-    batches = keyed_rows(rt, ((item, None) for item in items), orderings, at)
-    return [row[-2] for row in first_rows(batches, orderings, len(items))]
+    cutoff = Cutoff(orderings)
+    batches = batches_of(rt, ((item, None) for item in items), key_functions(orderings), at)
+    rows = first_rows(keyed_rows(rt, batches, cutoff), orderings, len(items), cutoff)
+    return [row[-2] for row in rows]
 
 
-def keyed_rows(
-    rt: Runtime, elements: Iterator[tuple[Any, Any]], orderings: Orderings, at: int | None
-) -> Batches:
-    """Yield the rows for pairs of an element and its position."""
-    while batch := list(islice(elements, SORT_BATCH)):
-        rt.charge(len(batch) * KEY_STEPS * len(orderings))
-        items, positions = zip(*batch, strict=True)
-        keys = [
-            [sort_key(rt, x if f is None else call_set_callback(rt, f, (x,), at)) for x in items]
-            for f, _ in reversed(orderings)
+def key_functions(orderings: Orderings) -> list[Any]:
+    """Return the key functions in the order of their evaluation: the most significant one last."""
+    return [function for function, _ in reversed(orderings)]
+
+
+def keyed_rows(rt: Runtime, batches: Iterable[Batch], cutoff: Cutoff) -> Batches:
+    """Yield the rows that `cutoff` accepts, from batches with the columns of `key_functions`."""
+    for size, columns, element in batches:
+        rt.charge(size * KEY_STEPS * len(columns))
+        numbers: Sequence[int] = range(size)
+        if cutoff.key is not None and all(map(has_free_sort_keys, columns)):
+            numbers = sort_candidates(columns[-1], cutoff.key, cutoff.accepts)
+        keys = [[sort_key(rt, column[n]) for n in numbers] for column in reversed(columns)]
+        yield [
+            row_keys + element(number)
+            for number, row_keys in zip(numbers, zip(*keys, strict=True), strict=True)
+            if cutoff.key is None or cutoff.accepts(cutoff.key, row_keys[0])
         ]
-        yield list(zip(*reversed(keys), items, positions, strict=True))
 
 
-def first_rows(batches: Batches, orderings: Orderings, count: int) -> list[Row]:
-    """Return the first `count` rows in stable sorted order, holding at most half as many more."""
+def first_rows(batches: Batches, orderings: Orderings, count: int, cutoff: Cutoff) -> list[Row]:
+    """Return the first `count` rows in stable sorted order, holding at most half as many more.
+
+    It sets `cutoff`, so that the source of `batches` can omit the rows that are not needed.
+    """
     rows: list[Row] = []
 
     def sort_and_trim() -> None:
@@ -52,12 +72,12 @@ def first_rows(batches: Batches, orderings: Orderings, count: int) -> list[Row]:
             rows.sort(key=itemgetter(column), reverse=descending)
         del rows[count:]
 
-    worst, is_candidate = None, le if orderings[0][1] else ge
-    for batch in batches:  # A row that sorts after the last one kept is never needed.
-        rows += batch if worst is None else [row for row in batch if is_candidate(worst, row[0])]
+    cutoff.key = None
+    for batch in batches:
+        rows += batch
         if len(rows) > count + count // 2:
             sort_and_trim()
-            worst = rows[-1][0]
+            cutoff.key = rows[-1][0]
     sort_and_trim()
     return rows
 

@@ -12,7 +12,9 @@ from -0.0. Under `structurally_equal`, the opposite holds.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import compress, repeat
+from operator import gt, le, lt, not_
 from typing import Any
 
 from faunadb.fql.runtime.budget import STEP_BYTES
@@ -256,6 +258,29 @@ def sort_key(rt: Runtime, value: Any) -> Any:
     if kind not in _NUMBERS and (kind is not str or len(value) > STEP_BYTES):
         charge_value(rt, value)
     return _sort_key(value)
+
+
+def has_free_sort_keys(values: list[Any]) -> bool:
+    """Return True only if `sort_key` charges nothing for any of `values`."""
+    kinds = set(map(type, values))
+    return kinds <= _NUMBERS or (kinds == {str} and max(map(len, values)) <= STEP_BYTES)
+
+
+def sort_candidates(
+    values: list[Any], bound: Any, accepts: Callable[[Any, Any], bool]
+) -> Sequence[int]:
+    """Return the positions of at least those values for whose sort key `accepts(bound, key)`.
+
+    `accepts` is `<=` or `>=`, and `values` satisfy `has_free_sort_keys`. Numbers need no key.
+    """
+    if type(values[0]) is str:
+        accepted = map(accepts, repeat(bound), zip(repeat(2), map(utf16, values)))
+    elif bound[0] == 0 and not bound[1][0]:  # It is a number, and not NaN.
+        rejects = gt if accepts is le else lt  # Both are false for NaN.
+        accepted = map(not_, map(rejects, repeat(bound[1][1]), values))
+    else:
+        return range(len(values))
+    return list(compress(range(len(values)), accepted))
 
 
 def _sort_key(value: Any) -> Any:

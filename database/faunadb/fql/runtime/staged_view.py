@@ -122,6 +122,9 @@ class _DecodedRows:
     def counts(self) -> Iterator[int]:
         yield len(self._documents)
 
+    def blocks(self) -> None:
+        return None
+
     def document(self, row: Document) -> Document:
         return row
 

@@ -331,6 +331,10 @@ class SetValue:
             count += 1
         return count
 
+    def block_scan(self, rt: "Runtime", after: Any, stages: Sequence[Any]) -> Any:  # noqa: ARG002
+        """Return the result of `executor.blocks.block_scan`, which is None for most sets."""
+        return None
+
     def reverse(self) -> "SetValue":
         """Return the set in reverse order. `sets.reversed_set` also charges for it."""
         raise NotImplementedError
@@ -559,7 +563,7 @@ class Runtime:
         """Charge one step per 256 bytes read from the view, once `FREE_READ_BYTES` accumulate."""
         new_bytes = self.view.bytes_read - self.bytes_charged
         if new_bytes > FREE_READ_BYTES:
-            self.bytes_charged += new_bytes
+            self.bytes_charged += new_bytes & ~255  # The rest is charged with the next bytes.
             self.charge(new_bytes >> 8)
 
     def require_effect(self, effect: int, action: str) -> None:

@@ -24,7 +24,39 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value
 
-__all__ = ["Bound", "Catalog", "Document", "DocumentRows", "IndexEntry", "IndexRows", "View"]
+__all__ = [
+    "Bound",
+    "Catalog",
+    "Document",
+    "DocumentRows",
+    "IndexEntry",
+    "IndexRows",
+    "RowBlock",
+    "View",
+]
+
+
+class RowBlock(Protocol):
+    """Consecutive rows of a collection, of which only the first `read_count` count as read."""
+
+    read_count: int
+
+    def __len__(self) -> int: ...
+
+    def row(self, place: int) -> tuple[int, Any]:
+        """Return the ID and the row of one document."""
+        ...
+
+    def fields(self, names: Sequence[str]) -> list[Any] | None:
+        """Return a tuple of the fields `names` for each row, or None if the rows are too large.
+
+        All blocks of a scan must be asked for the same names.
+        """
+        ...
+
+    def read(self, end: int) -> None:
+        """Add the rows before `end` to the read set and to `View.bytes_read`."""
+        ...
 
 
 class DocumentRows(Protocol):
@@ -36,6 +68,13 @@ class DocumentRows(Protocol):
 
     def counts(self) -> Iterator[int]:
         """Consume the scan in short blocks instead, and yield the number of rows in each."""
+        ...
+
+    def blocks(self) -> Iterator[RowBlock] | None:
+        """Consume the scan in blocks instead, or return None if this scan does not support that.
+
+        Each block must be read to its end before the next one is requested.
+        """
         ...
 
     def document(self, row: Any) -> Document: ...

@@ -96,6 +96,7 @@ class Opaque(msgspec.Struct, frozen=True, gc=False):
     """Any other expression, including a global name. It may use the argument."""
 
     node: Expr
+    starts_with_global: bool = False  # Whether it is a chain on a name that no variable hides.
 
 
 Term = (
@@ -153,6 +154,8 @@ def _term(node: Expr, variables: dict[str, Term]) -> Term:
             term = Operation(operator, *terms((left, right)))
         case nodes.Logical(operator, operands):
             term = Junction(operator, terms(operands))
+        case nodes.Chain(nodes.Variable(name)) if name not in variables:
+            term = Opaque(node, starts_with_global=True)
         case nodes.Chain(base, links):
             term = _chain(_term(base, variables), links, variables)
     return term or Opaque(node)

@@ -12,18 +12,16 @@ Note: a query may compute for minutes between two reads, so another thread must 
 import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
-from itertools import chain, islice
+from itertools import chain
 
 from faunadb.ports import Clock
+from faunadb.store.keyspace.blocks import BLOCK_PAIRS_MAX, BlockReader, take_block
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 SLICE_S = 0.5
-# A scan takes the lock and reads the clock once for each block.
-BLOCK_PAIRS_MAX = 256
-BLOCK_BYTES_MAX = 64 * 1024  # The last value of a block may exceed it.
 
 
-class SlicedReader:
+class SlicedReader(BlockReader):
     """A `Reader` whose underlying read transactions last about `SLICE_S` each."""
 
     def __init__(self, kv: KeyValue, clock: Clock) -> None:
@@ -44,34 +42,33 @@ class SlicedReader:
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        return chain.from_iterable(self._blocks(start, end, reverse=reverse))
+        return chain.from_iterable(self.blocks(start, end, reverse=reverse))
 
-    def _blocks(
-        self, start: bytes, end: bytes | None, *, reverse: bool
+    def blocks(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[list[tuple[bytes, bytes]]]:
-        """Yield the pairs in blocks that double in size, so that a short scan reads few keys."""
+        """Yield the pairs in blocks that double in size, so that a short scan reads few keys.
+
+        A scan takes the lock and reads the clock once for each block.
+        """
         reader: Reader | None = None
         rows: Iterator[tuple[bytes, bytes]] = iter(())
         count = 1
         while True:
-            block, room_bytes = [], BLOCK_BYTES_MAX
             with self._lock:
                 current = self._current_reader()
                 if current is not reader:
                     reader = current
                     rows = reader.scan(start, end, reverse=reverse)
-                for pair in islice(rows, count):
-                    block.append(pair)
-                    if (room_bytes := room_bytes - len(pair[1])) < 0:
-                        break
+                block = take_block(rows, count)
             if not block:
                 return
             yield block
             count = min(2 * count, BLOCK_PAIRS_MAX)
             if reverse:
-                end = pair[0]
+                end = block[-1][0]
             else:
-                start = pair[0] + b"\0"
+                start = block[-1][0] + b"\0"
 
     def release_if_expired(self) -> None:
         """Close the read transaction if it is older than `SLICE_S`. Any thread may call this."""

@@ -51,7 +51,7 @@ PAYLOAD_OFFSETS = {
     _IMPORTED: 1 + _ORIGINAL_TS.size,
     _IMPORTED_UNTIL: 1 + _TTL.size + _ORIGINAL_TS.size,
 }
-_SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
+SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
 NO_VALUES = b"\x01\x90"  # An entry without a TTL in an index without values.
 PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
 _EXTENSION = PLACEHOLDER[0]
@@ -251,7 +251,7 @@ def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pair
             if tail >= first and prefix != done:
                 done, skipped = prefix, 0
                 yield pair
-            elif (skipped := skipped + 1) > _SKIPS_BEFORE_SEEK:
+            elif (skipped := skipped + 1) > SKIPS_BEFORE_SEEK:
                 start = after(prefix) if prefix == done else prefix + first
                 break
         else:
@@ -269,7 +269,7 @@ def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Pai
                 if found is not None:
                     yield found
                 found, current, seen = None, prefix, 0
-            if (seen := seen + 1) > _SKIPS_BEFORE_SEEK:
+            if (seen := seen + 1) > SKIPS_BEFORE_SEEK:
                 found, end = reader.first(prefix + first, after(prefix)), prefix
                 break
             if tail >= first:

@@ -11,6 +11,7 @@ Note: a buffered version has no timestamp yet, so its `ts` is None.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 
 from sortedcontainers import SortedList
@@ -18,6 +19,13 @@ from sortedcontainers import SortedList
 from faunadb.errors import QueryError
 from faunadb.store.indexes.entries import Entry
 from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import (
+    BlockReader,
+    LiveBlock,
+    LiveBlocks,
+    newest_blocks,
+    value_of,
+)
 from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.writes.dead_ranges import DeadRanges, Range
@@ -188,6 +196,42 @@ class Buffer:
             self._record_dead_run(span, run_after, last_dead, dead_count)
         span.last = None
 
+    def live_blocks(self, start: bytes, end: bytes, past: int | None) -> LiveBlocks | None:
+        """Return the result of `live_pairs` in blocks, or None if it must be read pair by pair.
+
+        With the time `past`, return the stored versions of that time, and record nothing.
+        """
+        reader = self.reader
+        if not isinstance(reader, BlockReader):
+            return None
+        if past is not None:
+            blocks = (LiveBlock(pairs, past) for pairs in newest_blocks(reader, start, end, past))
+            return ((block, None) for block in blocks if block.pairs)
+        return None if self._own_between(start, end) else self._live_blocks(reader, start, end)
+
+    def _live_blocks(self, reader: BlockReader, start: bytes, end: bytes) -> LiveBlocks:
+        span = _Span(start, end)
+        span.last = b""
+        self._spans.append(span)
+
+        def record(block: LiveBlock, first: int, last: int) -> None:
+            span.last = block.pairs[last - 1][0]
+            if block.has_ttl:
+                for raw in block.raws[first:last]:
+                    self._check_visible(raw)
+
+        run_after, last_dead, dead_count = b"", b"", 0  # As in `live_pairs`, by whole blocks.
+        for pairs in newest_blocks(reader, start, end, self.ts):
+            block = LiveBlock(pairs, self.ts)
+            if block.pairs:
+                self._record_dead_run(span, run_after, last_dead, dead_count)
+                run_after, dead_count = block.pairs[-1][0], 0
+                yield block, partial(record, block)
+            else:
+                last_dead, dead_count = pairs[-1][0], dead_count + len(pairs)
+        self._record_dead_run(span, run_after, last_dead, dead_count)
+        span.last = None
+
     def record_range_read(self, start: bytes, end: bytes) -> None:
         """Add [start, end) to the read set, for a read that bypasses this buffer."""
         if start < end:
@@ -254,6 +298,9 @@ class Buffer:
                 mvcc.newest_pairs(self.reader, low, high, self.ts, reverse=reverse)
                 for low, high in (reversed(gaps) if reverse else gaps)
             )
+        elif not reverse and isinstance(self.reader, BlockReader):
+            blocks = newest_blocks(self.reader, start, end, self.ts)
+            stored = chain.from_iterable(map(_without_long_dead_run, blocks))
         else:
             stored = mvcc.newest_pairs(self.reader, start, end, self.ts, reverse=reverse)
         own = self._own_between(start, end)
@@ -293,6 +340,13 @@ class Buffer:
         if self.valid_before is None or until < self.valid_before:
             self.valid_before = until
         return True
+
+
+def _without_long_dead_run(block: list[Pair]) -> list[Pair]:
+    """Shorten a block of deletions to the pairs that `live_pairs` needs to record a dead run."""
+    if len(block) > DEAD_RUN_KEYS_MIN and all(map(mvcc.DELETED.__eq__, map(value_of, block))):
+        return block[-DEAD_RUN_KEYS_MIN:]
+    return block
 
 
 def _merge(stored: Iterator[Pair], own: Sequence[Pair], *, reverse: bool) -> Iterator[Pair]:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import aggregates, sets, sorting
+from faunadb.fql.executor import aggregates, blocks, sets
 from support.fql.engine_store import EngineStore
 
 SOURCES = ["T.all()", "T.byB()", "T.all().where(.a != 9)", "T.all().order(desc(.b))"]
@@ -41,7 +41,7 @@ def all_pages(store: EngineStore, query: str) -> tuple[list[Any], list[int]]:
 @pytest.fixture(name="small_limits")
 def _small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 7)
-    monkeypatch.setattr(sorting, "SORT_BATCH", 4)
+    monkeypatch.setattr(blocks, "BATCH_ELEMENTS", 4)
 
 
 @pytest.mark.parametrize("count", [1, 40, 1500])

@@ -13,106 +13,26 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import scans, sets, sorting
+from faunadb.fql.executor import blocks, scans, sets
 from faunadb.fql.runtime.budget import Budget, OverBudget
-from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
-from faunadb.node.requests import Caller, Query
 from faunadb.store import rows, transaction
 from faunadb.store.keyspace import keys
-from faunadb.store.writes.effects import Effects, conflicts
+from faunadb.store.writes.effects import conflicts
 from support.fql.engine_store import SECOND_US, EngineStore
-from support.store import LEADER_TERM
-
-SCHEMA = """
-Collection.create({
-  name: "T", history_days: 5,
-  computed_fields: {twice: {body: "doc => [doc.n, doc.n]"}},
-  indexes: {
-    byKind: {terms: [{field: "kind"}], values: [{field: "n", order: "desc"}, {field: "x"}]},
-    byX: {terms: [{field: "x"}]},
-    byTag: {terms: [{field: "tags", mva: true}], values: [{field: "kind"}]},
-    sorted: {values: [{field: "x"}, {field: "tags", mva: true}, {field: "twice"}, {field: "o.a"}]},
-  }
-})
-"""
-MIGRATION = """
-T.definition.update({
-  fields: {moved: {signature: "Any"}, rest: {signature: "{ *: Any }?"}},
-  wildcard: "Any",
-  migrations: [
-    {add: {field: ".moved"}}, {add: {field: ".rest"}},
-    {move_conflicts: {into: ".rest"}}, {backfill: {field: ".moved", value: "7"}},
-  ]
-})
-"""
-ROLES = {
-    "current": "read: true, write: true",
-    "history": "read: true, history_read: true, write: true",
-    "some": 'read: "doc => doc.kind != 1", history_read: true',
-    "somePast": 'read: true, history_read: "doc => doc.kind != 1"',
-    "onlyPast": "history_read: true",
-    "none": "create: true",
-}
-FUNCTIONS = {
-    "docs": "() => T.all().toArray().concat(T.byKind(1).toArray())",
-    "pass": "x => x",
-    "readN": "doc => doc?.n",
-    "total": "() => T.all().count() + T.byKind(1).where(.n != 0).count()",
-    "each": "f => T.byKind(1).map(f).toArray().concat(T.all().map(f).toArray())",
-}
-CALLERS = ["admin", "server", "server-readonly", *(f"@role/{name}" for name in ROLES)]
-VALUES = [
-    "null", "0", "1", "1.0", "-0.0", "5000000000", '"a"', '"é"', "true", '"1".parseLong()',
-    "[1, [2]]", "{b: 1, a: 2}", "{a: 2, b: 1}", "T.byId(2)", "[T.byId(3)]", 'Date("2020-01-02")',
-    "TransactionTime()", "{at: TransactionTime()}", f'"{"long" * 150}a"', f'"{"long" * 150}b"',
-]  # fmt: skip
-FIELDS = ["n", "kind", "x", "o", "tags", "twice", "moved", "absent", "id", "ts", "ttl", "data"]
-IDS = 14
-
-
-def random_fields(rng: random.Random) -> str:
-    fields = {
-        "n": rng.randrange(4),
-        "kind": rng.randrange(3),
-        "x": rng.choice(VALUES),
-        "o": f"{{a: {rng.choice(VALUES)}}}",
-        "tags": rng.sample(range(3), rng.randrange(3)),
-    }
-    chosen = [f"{name}: {value}" for name, value in fields.items() if rng.random() < 0.8]
-    if rng.random() < 0.25:
-        chosen.append(f'ttl: Time.now().add({rng.choice([2, 5, 900, 901])}, "seconds")')
-    return ", ".join(chosen)
-
-
-def random_write(rng: random.Random) -> str:
-    doc, fields = f"T.byId({(number := rng.randrange(1, IDS))})", random_fields(rng)
-    change = rng.choice(["delete()", f"replace({{{fields}}})", "update({x: 1})", "update({n: 3})"])
-    return f"if ({doc}.exists()) {doc}!.{change} else T.create({{id: {number}, {fields}}})\n"
-
-
-def empty_store() -> EngineStore:
-    store = EngineStore()
-    store.data(SCHEMA)
-    for name, body in FUNCTIONS.items():
-        store.data('Function.create({name: n, body: b, role: "server"})', n=name, b=body)
-    calls = "".join(f'{{resource: "{name}", actions: {{call: true}}}}, ' for name in FUNCTIONS)
-    for name, actions in ROLES.items():
-        privileges = f'[{calls}{{resource: "T", actions: {{{actions}}}}}]'
-        store.data(f'Role.create({{name: "{name}", privileges: {privileges}}})')
-    return store
-
-
-def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
-    """Return a database with history and possibly a migration, and some of its past times."""
-    store, times = empty_store(), []
-    for step in range(8):
-        store.data("".join(random_write(rng) for _ in range(6)) + "null")
-        times.append(f'Time("{format_time(Time.from_micros(store.now_us))}")')
-        if step == 4 and rng.random() < 0.5:
-            store.data(MIGRATION)
-    return store, times
+from support.fql.scan_data import (
+    CALLERS,
+    FIELDS,
+    MIGRATION,
+    SCHEMA,
+    VALUES,
+    empty_store,
+    evaluate,
+    merged,
+    random_store,
+    random_write,
+)
 
 
 def random_set(rng: random.Random) -> str:
@@ -154,22 +74,6 @@ def random_query(rng: random.Random, times: list[str]) -> str:
     return f"{prefix}at ({past}) {{\n{text}\n}}" if rng.random() < 0.25 else prefix + text
 
 
-def evaluate(
-    store: EngineStore, text: str, who: str = "admin", budget: Budget | None = None
-) -> tuple[QueryResponse, Effects]:
-    """Evaluate a query one second after the last request, without committing it."""
-    ts, world = store.now_us + SECOND_US, store.world
-    query = Query(json.dumps({"query": text}).encode(), "tagged", Caller(who))
-    with world.kv.read() as reader:
-        root = store.engine.view(
-            reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate
-        )
-        budget = budget or Budget(10**8, deep=True)
-        return store.engine.execute_with_effects(
-            query, root, budget, world.overlay.last, LEADER_TERM
-        )
-
-
 def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
     """Compare both evaluations of a query, and return its HTTP status."""
     fast, effects = evaluate(store, text, who)
@@ -182,7 +86,7 @@ def assert_same_as_plain(store: EngineStore, text: str, who: str) -> int:
     ), note  # fmt: skip
     assert (expected.writes, expected.deferred) == (effects.writes, effects.deferred), note
     assert expected.valid_before == effects.valid_before, note
-    assert expected.reads.ranges == effects.reads.ranges, note
+    assert merged(expected.reads.ranges) == merged(effects.reads.ranges), note
     assert expected.reads.points >= effects.reads.points, note
     stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
     if not who.startswith("@role") and re.search(r"T\.(by[KXT]|sorted)|docs|each|total", text):
@@ -336,7 +240,7 @@ def test_scan_of_a_million_documents_fits_the_step_budget(large: EngineStore, te
 @pytest.mark.parametrize("seed", range(4))
 def test_head_of_sorted_set_matches_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng, store = random.Random(seed), EngineStore()
-    monkeypatch.setattr(sorting, "SORT_BATCH", rng.choice([1, 3, 8]))
+    monkeypatch.setattr(blocks, "BATCH_ELEMENTS", rng.choice([1, 3, 8]))
     for _ in range(15):
         items = [[rng.randrange(4), rng.randrange(4), n] for n in range(rng.randrange(60))]
         orderings = [(column, rng.random() < 0.5) for column in range(rng.randrange(1, 3))]
@@ -380,12 +284,13 @@ def test_head_of_sorted_set_holds_few_documents(
             yield {"n": -n, "doc": Tracked()}, n
 
     monkeypatch.setattr(sets.AllSet, "elements", elements)
+    monkeypatch.setattr(sets.AllSet, "block_scan", lambda *_: None)
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 1000)
 
     response, _ = evaluate(large, f"T.all().order(.n).map(x => {{n: x.n}}){tail}")
 
     assert 200 == response.http_status
-    assert sorting.SORT_BATCH <= held["peak"] <= 3 * sorting.SORT_BATCH
+    assert blocks.BATCH_ELEMENTS <= held["peak"] <= 3 * blocks.BATCH_ELEMENTS
 
 
 def test_query_that_writes_can_page_through_head_of_large_sorted_set(

@@ -1,0 +1,282 @@
+"""Block scans: `where` and `map` over a collection, evaluated for many documents at once.
+
+A block scan is a faster way to read the beginning of a set, usually all of it. It stops at the
+first block that `columns.py` cannot evaluate, and the general evaluator resumes after `position`.
+Errors are therefore always raised by the general evaluator.
+
+Invariants:
+- Evaluating a block has no effect. Its rows enter the read set, the statistics and the budget only
+  as far as the consumer takes its elements.
+- A block scan applies only where `scans.CollectionScan` would serve every field that it uses, so
+  the reader may read every document.
+
+Note: a consumer that stops inside a block pays for each row the average steps of that block.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import compress, islice
+from operator import add
+from typing import Any, NamedTuple
+
+from faunadb.errors import Malformed, QueryError
+from faunadb.fql.executor.columns import ColumnEvaluator, Unusual, paths_of, predicate_results
+from faunadb.fql.executor.scans import CollectionScan, is_stored_field
+from faunadb.fql.runtime.authorization import counts_reads
+from faunadb.fql.runtime.budget import FRAMES_MAX, ROW_STEPS, OverBudget
+from faunadb.fql.runtime.calls import call_set_callback
+from faunadb.fql.runtime.state import Doc, Lambda, Runtime, SetValue
+from faunadb.fql.runtime.view import RowBlock
+
+# The average steps that the functions may take for one row. This limits the memory of a block's
+# columns, and the work that is done ahead of the consumer.
+ROW_STEPS_MAX = 256
+FIELDS_MAX = 32
+STAGES_MAX = 16
+BATCH_ELEMENTS = 256  # The size of a batch of the general evaluator.
+
+
+class Stage(NamedTuple):
+    """A function that a set with the time `at` applies to each element.
+
+    A "where" keeps or drops the element, a "map" replaces it, and a "column" leaves it unchanged.
+    """
+
+    kind: str
+    function: Any
+    at: int | None
+
+
+class Batch(NamedTuple):
+    """`size` consecutive elements of a set, with the results of each function as a column.
+
+    `element(number)` returns one of the elements and its position in the set.
+    """
+
+    size: int
+    columns: list[list[Any]]
+    element: Callable[[int], tuple[Any, Any]]
+
+
+def batches_of(
+    rt: Runtime,
+    elements: Iterator[tuple[Any, Any]],
+    functions: Sequence[Any],
+    at: int | None,
+    skipped: int = 0,
+) -> Iterator[Batch]:
+    """Yield batches of `elements` with the general evaluator. A function of None is the identity.
+
+    The batches end where they would if the `skipped` earlier elements of the set were included, so
+    that the same function is the first to fail.
+    """
+    size = BATCH_ELEMENTS - skipped % BATCH_ELEMENTS
+    while batch := list(islice(elements, size)):
+        items = [item for item, _ in batch]
+        columns = [
+            items if f is None else [call_set_callback(rt, f, (item,), at) for item in items]
+            for f in functions
+        ]
+        yield Batch(len(batch), columns, batch.__getitem__)
+        size = BATCH_ELEMENTS
+
+
+def even_columns(batches: Iterable[Batch]) -> Iterator[list[list[Any]]]:
+    """Yield the columns of `batches`, of which there is at least one, as `batches_of` cuts them.
+
+    The steps and the first error of a consumer then do not depend on the size of the blocks.
+    """
+    held: list[list[Any]] = []
+    for batch in batches:
+        held = list(map(add, held, batch.columns)) if held else batch.columns
+        while len(held[0]) >= BATCH_ELEMENTS:
+            yield [column[:BATCH_ELEMENTS] for column in held]
+            held = [column[BATCH_ELEMENTS:] for column in held]
+    if held and held[0]:
+        yield held
+
+
+def fields_of(rt: Runtime, coll: int, stages: Sequence[Stage]) -> list[str] | None:
+    """Return the stored fields that `stages` use, or None if one needs the general evaluator."""
+    fields: dict[str, None] = {}
+    has_documents = True
+    for kind, function, _ in stages:
+        term = function.code.term if type(function) is Lambda else None
+        if term is None or (paths := paths_of(term)) is None:
+            return None
+        if has_documents:
+            fields |= {path.names[0] if path.names else "": None for path in paths}
+        has_documents &= kind != "map"
+    is_plain = len(fields) <= FIELDS_MAX and all(is_stored_field(rt, coll, x) for x in fields)
+    return list(fields) if is_plain else None
+
+
+class _Evaluated(NamedTuple):
+    """The rows at `places` remain of a block. `values` is None if their elements are documents."""
+
+    places: Sequence[int]
+    values: list[Any] | None
+    columns: list[list[Any]]
+    steps: int
+
+
+class BlockScan:
+    """One pass of `stages` over the `blocks` of `scan`, whose documents retain the time `doc_at`.
+
+    `row_count` rows have been read, up to the set's `position`. The consumer may set `rows_max` to
+    stop the scan there. Unless `is_finished`, the general evaluator must read the rest.
+    """
+
+    def __init__(
+        self,
+        scan: CollectionScan,
+        blocks: Iterator[RowBlock],
+        stages: Sequence[Stage],
+        *,
+        fields: Sequence[str],
+        doc_at: int | None,
+        after: int | None,
+    ) -> None:
+        self._scan, self._blocks, self._stages = scan, blocks, stages
+        self._fields, self._doc_at = fields, doc_at
+        self._counted = False
+        self.position, self.row_count, self.is_finished = after, 0, False
+        self.rows_max: int | None = None
+
+    def batches(self, rt: Runtime) -> Iterator[Batch]:
+        """Yield the elements of each block, for a consumer that reads the whole set."""
+        for block, found in self._evaluated(rt):
+            self._read(rt, block, found, len(block))
+            if found.places:
+                yield Batch(len(found.places), found.columns, self._elements_of(rt, block, found))
+
+    def elements(self, rt: Runtime) -> Iterator[tuple[Any, Any]]:
+        """Yield each element and its position."""
+        for block, found in self._evaluated(rt):
+            first, element = self.row_count, self._elements_of(rt, block, found)
+            for number, place in enumerate((*found.places, len(block))):
+                if self.rows_max is not None and first + place >= self.rows_max:
+                    self._read(rt, block, found, self.rows_max - first)
+                    return
+                self._read(rt, block, found, min(place + 1, len(block)))
+                if place < len(block):
+                    yield element(number)
+
+    def _elements_of(
+        self, rt: Runtime, block: RowBlock, found: _Evaluated
+    ) -> Callable[[int], tuple[Any, int]]:
+        scan, context = self._scan, rt.context
+
+        def element(number: int) -> tuple[Any, int]:
+            doc_id, row = block.row(found.places[number])
+            if found.values is not None:
+                return found.values[number], doc_id
+            return Doc(scan.coll, doc_id, self._doc_at, context, scan, self._counted, row), doc_id
+
+        return element
+
+    def _read(self, rt: Runtime, block: RowBlock, found: _Evaluated, end: int) -> None:
+        """Account for the rows of `block` before `end`, as reading them one by one would."""
+        start = block.read_count
+        if end > start:
+            block.read(end)
+            self.position = block.row(end - 1)[0]
+            self.row_count += end - start
+            rt.reads += end - start
+            rt.own_reads += (end - start) * self._counted
+            steps = found.steps * end // len(block) - found.steps * start // len(block)
+            rt.charge((end - start) * ROW_STEPS + steps)
+            rt.charge_bytes_read()
+
+    def _evaluated(self, rt: Runtime) -> Iterator[tuple[RowBlock, _Evaluated]]:
+        self._counted = rt.run_as(self._scan.reader, counts_reads, rt)
+        for block in self._blocks:
+            if not self._is_current(rt):
+                return
+            saved = rt.steps_left, rt.checkpoint
+            rt.steps_left, rt.checkpoint = min(rt.steps_left, len(block) * ROW_STEPS_MAX), 0
+            try:
+                found = rt.run_as(self._scan.reader, self._evaluate, rt, block)
+            except (Unusual, QueryError, OverBudget, Malformed):
+                return
+            finally:
+                rt.steps_left, rt.checkpoint = saved
+            yield block, found
+        self.is_finished = True
+
+    def _is_current(self, rt: Runtime) -> bool:
+        """Return whether each function would run with the privileges and the time of the scan."""
+        scan = self._scan
+        return (
+            rt.epoch == scan.epoch
+            and rt.depth < FRAMES_MAX
+            and all(
+                (rt.base_at if at is None else at) is scan.at
+                and rt.context_for(function.author) is scan.reader
+                for _, function, at in self._stages
+            )
+        )
+
+    def _evaluate(self, rt: Runtime, block: RowBlock) -> _Evaluated:
+        before = rt.steps_left
+        places: Sequence[int] = range(len(block))
+        fields: Sequence[str] | None = self._fields
+        arguments = block.fields(fields) if fields else [()] * len(block)
+        if arguments is None:
+            raise Unusual
+        columns = []
+        for kind, function, _ in self._stages:
+            column = ColumnEvaluator(rt, function, fields, self._doc_at)(arguments)
+            if kind == "where":
+                keep = predicate_results(column)
+                places, arguments = list(compress(places, keep)), list(compress(arguments, keep))
+            elif kind == "map":
+                arguments, fields = column.values, None
+            else:
+                columns.append(column.values)
+        values = arguments if fields is None else None
+        return _Evaluated(places, values, columns, before - rt.steps_left)
+
+
+def block_scan(
+    rt: Runtime, source: SetValue, after: Any, stages: Sequence[Stage] = ()
+) -> BlockScan | None:
+    """Return a scan that applies `stages` to `source` after the position `after`, or None."""
+    if rt.is_on_loop or rt.hints is not None or len(stages) > STAGES_MAX:
+        return None
+    scan: BlockScan | None = source.block_scan(rt, after, stages)
+    return scan
+
+
+def count_blocks(rt: Runtime, source: SetValue, scan: BlockScan) -> int:
+    """Return the number of elements of `source`, starting with those that `scan` finds."""
+    count = 0
+    for batch in scan.batches(rt):
+        rt.charge(batch.size)
+        count += batch.size
+    for _ in () if scan.is_finished else source.elements(rt, scan.position):
+        rt.charge(1)
+        count += 1
+    return count
+
+
+def batches(
+    rt: Runtime, source: SetValue, functions: Sequence[Any], at: int | None, after: Any = None
+) -> Iterator[Batch]:
+    """Yield the elements after the position `after` in batches, with a column for each function.
+
+    The functions run as callbacks of a set with the time `at`. None selects the element itself.
+    """
+    stages = [Stage("column", function, at) for function in functions if function is not None]
+    count = 0
+    if (scan := block_scan(rt, source, after, stages)) is not None:
+        for size, found, element in scan.batches(rt):
+            count, results = count + size, iter(found)
+            columns = [
+                [element(n)[0] for n in range(size)] if function is None else next(results)
+                for function in functions
+            ]
+            yield Batch(size, columns, element)
+        if scan.is_finished:
+            return
+        after = scan.position
+    yield from batches_of(rt, source.elements(rt, after), functions, at, count)

@@ -1,0 +1,80 @@
+"""Multi-version scans that process a block of key-value pairs at a time.
+
+The loops over a block run inside `map` and `compress`, which is several times faster than a Python
+loop. A scan reads ahead of its consumer by up to one block, so only workers use this module.
+"""
+
+from collections.abc import Callable, Iterator
+from itertools import compress, islice
+from operator import itemgetter, ne
+
+from faunadb.store.keyspace.keys import SUFFIX_BYTES, after, suffix
+from faunadb.store.keyspace.mvcc import DELETED, NO_TTL, SKIPS_BEFORE_SEEK, Pair, is_live
+
+BLOCK_PAIRS_MAX = 256
+BLOCK_BYTES_MAX = 64 * 1024  # The last value of a block may exceed it.
+key_of, value_of, tag_of = itemgetter(0), itemgetter(1), itemgetter(0)
+_prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
+
+
+class BlockReader:
+    """The base class of a `Reader` that reads its scans in blocks."""
+
+    def blocks(self, start: bytes, end: bytes | None) -> Iterator[list[Pair]]:
+        """Yield the pairs of a forward scan as results of `take_block` that double in size."""
+        raise NotImplementedError
+
+
+def take_block(pairs: Iterator[Pair], count: int) -> list[Pair]:
+    """Return the next `count` pairs, or fewer if they reach `BLOCK_BYTES_MAX`."""
+    block, room_bytes = [], BLOCK_BYTES_MAX
+    for pair in islice(pairs, count):
+        block.append(pair)
+        if (room_bytes := room_bytes - len(pair[1])) < 0:
+            break
+    return block
+
+
+def newest_blocks(reader: BlockReader, start: bytes, end: bytes, ts: int) -> Iterator[list[Pair]]:
+    """Yield the pairs of `mvcc.newest_pairs` in blocks that are not empty."""
+    first, done = suffix(ts), b""
+    while start < end:
+        for block in reader.blocks(start, end):
+            keys = list(map(key_of, block))
+            prefixes = list(map(_prefix_of, keys))
+            last = prefixes[-1]
+            has_long_history = (
+                len(keys) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]
+            )
+            if min(map(_suffix_of, keys)) < first:
+                is_old_enough = list(map(first.__le__, map(_suffix_of, keys)))
+                block = list(compress(block, is_old_enough))  # noqa: PLW2901
+                prefixes = list(compress(prefixes, is_old_enough))
+            if newest := list(compress(block, map(ne, prefixes, [done, *prefixes]))):
+                done = prefixes[-1]
+                yield newest
+            if has_long_history:
+                start = after(last) if last == done else last + first
+                break
+        else:
+            return
+
+
+class LiveBlock:
+    """The `pairs` of a block that are live at `ts`, their values as `raws`, and their `tags`."""
+
+    __slots__ = ("has_ttl", "pairs", "raws", "tags")
+
+    def __init__(self, pairs: list[Pair], ts: int) -> None:
+        raws = list(map(value_of, pairs))
+        tags = bytes(map(tag_of, raws))
+        self.tags = set(tags) - set(DELETED)
+        self.has_ttl = any(not tag & NO_TTL for tag in self.tags)
+        if self.has_ttl or DELETED in tags:
+            keep = [is_live(raw, ts) for raw in raws] if self.has_ttl else tags
+            pairs, raws = list(compress(pairs, keep)), list(compress(raws, keep))
+        self.pairs, self.raws = pairs, raws
+
+
+# Each block, and the function that records its pairs in [first, last) as read, if they must be.
+LiveBlocks = Iterator[tuple[LiveBlock, Callable[[int, int], None] | None]]

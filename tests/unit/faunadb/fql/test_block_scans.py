@@ -1,0 +1,283 @@
+"""Differential tests of block scans: each query also runs with the general evaluator alone."""
+
+import json
+import random
+from collections import Counter
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from faunadb.fql.executor import blocks, sets, sorting
+from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.runtime.state import FREE_READ_BYTES, Runtime
+from faunadb.model.times import format_time
+from faunadb.model.values import Time
+from faunadb.node.query import sliced_reader
+from faunadb.server.process.system import SystemClock
+from faunadb.store import rows
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.blocks import newest_blocks
+from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
+from support.fql.engine_store import EngineStore
+from support.fql.scan_data import (
+    CALLERS,
+    MIGRATION,
+    VALUES,
+    empty_store,
+    evaluate,
+    merged,
+    random_fields,
+    random_write,
+)
+from support.store.memory import MemoryKeyValue
+
+DOCUMENTS = 70
+ODD_VALUES = [*VALUES, "0.0", "Math.NaN", "2147483647", '"\U0001f600"', '"\uffee"', "[null]"]
+STRINGS = ['"a"', '"ab"', '"B"', '"é"', '"\U0001f600"', '"\uffee"', f'"{"compressible" * 100}"']
+PATHS = [
+    "d.n", "d.i", "d.i", "d.f", "d.s", "d.s", "d.x", "d.o?.a", "d.o.a", "d.tags", "d.list",
+    "d.moved", "d.absent", 'd["i"]', "d.s.length", "d.list.length", "d.when", "d.twice", "d.id",
+]  # fmt: skip
+OPERANDS = [
+    "0", "1", "2", "7", "1.0", "-0.0", "2147483647", "null", "true", '"a"', '"é"', "v", "w",
+    "box.v", "[1, v]", 'Time("2020-01-02T00:00:00Z")', "ref",
+]  # fmt: skip
+
+
+def random_store(rng: random.Random) -> tuple[EngineStore, list[str]]:
+    """Return a database and some of its past times. Fields of one type lie next to mixed ones."""
+    store, times = empty_store(), []
+
+    def fields() -> str:
+        number = rng.choice(["0.0", "-0.0", "1.5", "Math.NaN", "1", "-3", "5000000000"])
+        return (
+            f"i: {rng.randrange(9)}, f: {number}, s: {rng.choice(STRINGS)}, "
+            f"list: {rng.sample(range(4), rng.randrange(4))}, "
+            f'when: Time("2020-01-0{rng.randrange(1, 4)}T00:00:00Z"), {random_fields(rng)}'
+        )
+
+    for step in range(6):
+        writes = []
+        for number in range(1, DOCUMENTS) if step == 0 else rng.sample(range(1, DOCUMENTS), 12):
+            doc = f"T.byId({number})"
+            change = rng.choice(["delete()", f"replace({{{fields()}}})", "update({i: 3})"])
+            create = f"T.create({{id: {number}, {fields()}}})"
+            writes.append(f"if ({doc}.exists()) {doc}!.{change} else {create}\n")
+        store.data("".join(writes) + "null")
+        times.append(f'Time("{format_time(Time.from_micros(store.now_us))}")')
+        if step == 3 and rng.random() < 0.5:
+            store.data(MIGRATION)
+    return store, times
+
+
+def random_value(rng: random.Random) -> str:
+    path, other = rng.choice(PATHS), rng.choice(OPERANDS + PATHS)
+    return rng.choice(
+        [path] * 6
+        + [f"({path} ?? {other})", f"(d.i {rng.choice('+-*/%')} {other})", f"[{path}, {other}]",
+           f"({{k: {path}}})", "d.s.toLowerCase()", "(d.s + d.f)"]
+    )  # fmt: skip
+
+
+def random_predicate(rng: random.Random, depth: int = 2) -> str:
+    if depth and rng.random() < 0.4:
+        first, second = random_predicate(rng, depth - 1), random_predicate(rng, depth - 1)
+        return rng.choice([f"({first} && {second})", f"({first} || {second})", f"!({first})"])
+    value, other = random_value(rng), rng.choice(OPERANDS * 2 + PATHS)
+    return rng.choice(
+        [f"{value} {name} {other}" for name in ("==", "==", "!=", "!=", "<", "<=", ">", ">=")]
+        + [f"d.list.includes({other})", f"d.tags?.includes({other})", f"[1, w].includes({value})",
+           f"d.s.startsWith({other})", 'd.s.includes("a")', f"d.i == {rng.randrange(9)}"]
+    )  # fmt: skip
+
+
+def random_query(rng: random.Random, times: list[str]) -> tuple[str, bool]:
+    """Return a query, and whether it reads its set to the end."""
+    found = rng.choice(["T.all()"] * 6 + ["T.all({from: 9, to: 50})", "T.all().reverse()"])
+    found += "".join(
+        f".where(d => {random_predicate(rng)})" for _ in range(rng.choice([0, 1, 1, 2]))
+    )
+    first, second = f"d => {random_value(rng)}", f"d => {random_value(rng)}"
+    whole = [
+        f"{found}.count()",
+        f"{found}.map({first}).toArray()",
+        f"{found}.map(d => {{a: {random_value(rng)}}}).where(.a != v).count()",
+        f"({found} {{ i, s, k: .o?.a }}).toArray()",
+        f"{found}.order({rng.choice(['asc', 'desc'])}({first})).take(3).map(.id).toArray()",
+        f"{found}.order(desc({first}), {second}).take(4).map(.id).toArray()",
+        f"{found}.map({first}).order().first()",
+        f"{found}.map({first}).distinct().toArray()",
+        f"{found}.max({first})",
+        f"{found}.groupBy({first}, {{total: Set.sum(.i), low: Set.min({second})}}).toArray()",
+        f"let all = {found}.toArray()\n{random_write(rng)}all.map(d => d?.i)",
+    ]
+    partial = [
+        f"{found}.first()",
+        f"{found}.map({first}).take(5).toArray()",
+        (
+            f"let p = {found}.map(.id).paginate({rng.choice([1, 2, 5, 17])})\n"
+            "[p.data, if (p.after != null) Set.paginate(p.after!).data]"
+        ),
+        f"{found}.map(d => [d.i, at ({rng.choice(times)}) {{ d?.i }}]).paginate(3).data",
+    ]
+    text = rng.choice(whole + partial)
+    is_whole = text in whole
+    if rng.random() < 0.25:
+        text = f"at ({rng.choice(times)}) {{\n{text}\n}}"
+    prefix = random_write(rng) if rng.random() < 0.1 else ""
+    bindings = (
+        f"let v = {rng.choice(ODD_VALUES)}\nlet w = {rng.choice(ODD_VALUES)}\n"
+        "let box = {v: 2}\nlet ref = T.byId(2)\n"
+    )
+    return bindings + prefix + text, is_whole
+
+
+def assert_same_as_general(store: EngineStore, text: str, who: str, *, is_whole: bool) -> int:
+    """Compare both evaluations of a query, and return its HTTP status."""
+    budget, expected_budget = Budget(10**8, deep=True), Budget(10**8, deep=True)
+    fast, effects = evaluate(store, text, who, budget)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sets.AllSet, "block_scan", lambda *_: None)
+        patch.setattr(sorting, "has_free_sort_keys", lambda _: False)
+        plain, expected = evaluate(store, text, who, expected_budget)
+    note = f"{who}: {text}"
+    assert (plain.http_status, plain.data, plain.summary) == (
+        fast.http_status, fast.data, fast.summary,
+    ), note  # fmt: skip
+    assert (expected.writes, expected.deferred) == (effects.writes, effects.deferred), note
+    assert expected.valid_before == effects.valid_before, note
+    assert merged(expected.reads.ranges) == merged(effects.reads.ranges), note
+    assert expected.reads.points == effects.reads.points, note
+    stats, expected_stats = json.loads(fast.stats), json.loads(plain.stats)
+    assert expected_stats | {"compute_ops": 0} == stats | {"compute_ops": 0}, note
+    if fast.http_status == 200:  # The last bytes that were read are not charged.
+        margin = FREE_READ_BYTES // 256 + (0 if is_whole else expected_budget.spent // 4)
+        assert abs(budget.spent - expected_budget.spent) <= margin, note
+    return fast.http_status
+
+
+@pytest.fixture
+def block_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
+    """The number of rows that block scans have read, under the key "read"."""
+    counts, read = Counter[str](), rows.RowBlock.read
+
+    def counted(block: rows.RowBlock, end: int) -> None:
+        counts["read"] += end - block.read_count
+        read(block, end)
+
+    monkeypatch.setattr(rows.RowBlock, "read", counted)
+    return counts
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(2), *(pytest.param(n, marks=pytest.mark.extended) for n in range(2, 20))]
+)
+def test_block_scans_match_the_general_evaluator(
+    seed: int, monkeypatch: pytest.MonkeyPatch, block_rows: Counter[str]
+) -> None:
+    rng = random.Random(seed)
+    monkeypatch.setattr(rows, "DECODER_FROM_ROWS", rng.choice([0, 0, 5]))
+    monkeypatch.setattr(sliced_reader, "BLOCK_PAIRS_MAX", rng.choice([3, 16, 256]))
+    monkeypatch.setattr(blocks, "BATCH_ELEMENTS", rng.choice([4, 256]))
+    store, times = random_store(rng)
+    statuses = Counter[int]()
+
+    for _ in range(200):
+        text, is_whole = random_query(rng, times)
+        who = rng.choice(["server"] * 6 + CALLERS)
+        statuses[assert_same_as_general(store, text, who, is_whole=is_whole)] += 1
+
+    assert statuses[200] > 80
+    assert statuses[400] > 10
+    assert block_rows["read"] > 1500
+
+
+@pytest.fixture(scope="module")
+def large() -> EngineStore:
+    store = EngineStore()
+    store.data('Collection.create({name: "T"})')
+    store.data('Set.sequence(1, 1501).forEach(n => T.create({id: n, n: n, s: "s#{n % 7}"}))')
+    return store
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "T.all().count()",
+        'let low = 5\nT.where(.n > low && .s == "s1").where(.s.length < 3).count()',
+        'T.where(.n < Time("2020-01-01T00:00:00Z")).first()',
+        "T.where(.n == 0)",
+        "T.all().order(desc(.s), .n).take(10).map(.id).toArray()",
+        "T.all().map(.n * 2).toArray()",
+        "T.where(.n > 9).groupBy(.s, {total: Set.sum(.n)})",
+        "T.all().map(.s).distinct()",
+        "(T.all() { n, s }).toArray()",
+    ],
+)
+def test_simple_functions_are_not_called_for_each_document(
+    large: EngineStore, block_rows: Counter[str], text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert 200 == assert_same_as_general(large, text, "server", is_whole=True)
+    assert 1500 == block_rows["read"]
+    calls, call = [], Runtime.call
+
+    def counted(*args: Any) -> Any:
+        calls.append(1)
+        return call(*args)
+
+    monkeypatch.setattr(Runtime, "call", counted)
+    evaluate(large, text)
+    assert len(calls) <= 10
+
+
+@pytest.mark.parametrize("size", [1, 3, 16, 20])
+@pytest.mark.parametrize("first", [1, 14, 16, 17, 78, 80, 81, 330, 1490])
+def test_page_of_a_filter_ends_where_the_general_evaluator_ends_it(
+    large: EngineStore, size: int, first: int
+) -> None:
+    text = f"T.where(.n >= {first} && .n < {first + size}).paginate({size})"
+    assert 200 == assert_same_as_general(large, text, "server", is_whole=True)
+
+
+def test_block_scan_stops_at_the_step_budget(large: EngineStore, block_rows: Counter[str]) -> None:
+    with pytest.raises(OverBudget):
+        evaluate(large, "T.where(.n < 0).count()", budget=Budget(10_000, deep=True))
+    assert block_rows["read"] < 10_000 // 20 + 256
+
+
+def test_expensive_function_is_left_to_the_general_evaluator(
+    large: EngineStore, block_rows: Counter[str]
+) -> None:
+    text = f'let long = "{"x" * 128 * blocks.ROW_STEPS_MAX}"\nT.where(.s + long == "").count()'
+    assert 200 == assert_same_as_general(large, text, "server", is_whole=True)
+    assert 0 == block_rows["read"]
+
+
+@pytest.mark.parametrize("source", ["T.byKind(1).isEmpty()", "T.where(.kind == 1).count() == 0"])
+def test_scan_of_an_emptied_queue_reports_its_dead_range(source: str) -> None:
+    store = empty_store()
+    store.data("Set.sequence(1, 600).forEach(n => T.create({id: n, kind: 1}))")
+    store.data("T.all().forEach(.delete())")
+
+    response, effects = evaluate(store, source)
+
+    assert b"true" == response.data
+    ((start, end),) = effects.dead_ranges
+    assert sum(start <= key < end for key in store.world.kv.pairs) == 2 * 599 > DEAD_RUN_KEYS_MIN
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_blocks_hold_the_newest_version_of_each_prefix(seed: int) -> None:
+    rng, kv = random.Random(seed), MemoryKeyValue()
+    with kv.write() as writer:
+        writer.put_many(
+            (bytes([1, number]) + keys.suffix(ts), bytes([1, ts]))
+            for number in range(100)
+            for ts in rng.sample(range(1, 60), rng.choice([0, 1, 1, 1, 2, 9, 50]))
+        )
+    ts = rng.randrange(1, 70)
+
+    with closing(sliced_reader.SlicedReader(kv, SystemClock())) as reader:
+        found = [pair for block in newest_blocks(reader, b"\1", b"\2", ts) for pair in block]
+        assert list(mvcc.newest_pairs(reader, b"\1", b"\2", ts)) == found
