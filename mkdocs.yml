@@ -89,6 +89,7 @@ nav:
           - how-to/limit-tenants.md
           - how-to/streams.md
           - how-to/upsert.md
+          - how-to/reports.md
           - how-to/bulk-changes.md
           - how-to/import.md
           - how-to/export.md

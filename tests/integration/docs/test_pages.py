@@ -134,6 +134,16 @@ def test_point_in_time_guide(tmp_path: Path) -> None:
     assert "Ada" in output.rpartition('"state_hash"')[2]
 
 
+def test_reports_guide(tmp_path: Path) -> None:
+    """Each query returns the result that the page shows."""
+    output = "".join(run_page("how-to/reports.md", tmp_path).split())
+    page = (ROOT / "docs/how-to/reports.md").read_text()
+    results = re.findall(r"```json\n(.*?)```", page, re.DOTALL)
+
+    assert 7 == len(results)
+    assert "".join("".join(results).split()) in output
+
+
 def test_access_control_guide(tmp_path: Path) -> None:
     """Keys, roles, logins and scopes behave as documented."""
     output = run_page("how-to/access-control.md", tmp_path).splitlines()

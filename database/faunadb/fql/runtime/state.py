@@ -499,6 +499,7 @@ class Runtime:
     # The cache of `documents.field_types`, by collection ID.
     field_plans: dict[int, tuple[CollectionDefinition, Any]] = field(default_factory=dict)
     has_secrets: bool | None = None  # The cache of `identities`.
+    spare_copies: Any = None  # A `SpareCopies`, once a large array or object has been extended.
 
     def __post_init__(self) -> None:
         self.schema = self.view.schema

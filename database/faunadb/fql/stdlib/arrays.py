@@ -30,6 +30,7 @@ from faunadb.fql.runtime.registry import (
     method,
 )
 from faunadb.fql.runtime.state import ELEMENTS_MAX, Runtime
+from faunadb.fql.stdlib.spare_copies import extended
 
 Items = list[Any]
 
@@ -102,10 +103,10 @@ def _part(rt: Runtime, items: Items, start: int, until: int) -> Items:
     return items[start:until]
 
 
-@method("Array#", "append", "(element: B) => Array<A | B>")
-def append(rt: Runtime, this: Items, element: Any) -> Items:
+@method("Array#", "append", "(element: B) => Array<A | B>", partial=True)
+def append(rt: Runtime, this: Items, element: Any) -> Any:
     """Return a new array with `element` added at the end."""
-    return [*this, element]
+    return extended(rt, this, [element])
 
 
 @method("Array#", "prepend", "(element: B) => Array<A | B>")
@@ -114,10 +115,10 @@ def prepend(rt: Runtime, this: Items, element: Any) -> Items:
     return [element, *this]
 
 
-@method("Array#", "concat", "(other: Array<B>) => Array<A | B>")
-def concat(rt: Runtime, this: Items, other: Items) -> Items:
+@method("Array#", "concat", "(other: Array<B>) => Array<A | B>", partial=True)
+def concat(rt: Runtime, this: Items, other: Items) -> Any:
     """Return a new array with the elements of this array followed by those of `other`."""
-    return [*this, *other]
+    return extended(rt, this, other)
 
 
 @method("Array#", "distinct", "() => Array<A>")

@@ -32,6 +32,7 @@ from faunadb.fql.runtime.state import (
     Module,
     Runtime,
 )
+from faunadb.fql.stdlib.spare_copies import extended
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import Ref
 
@@ -100,9 +101,11 @@ def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
 
 
 @method("Object", "assign", "(destination: Object, source: Object) => { *: Any }", effect=READ)
-def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Fields:
+def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Any:
     """Return a new object with the fields of both arguments, preferring those of `source`."""
-    return _object_fields(rt, destination, "destination") | _object_fields(rt, source, "source")
+    if type(destination) is not dict:
+        destination = _object_fields(rt, destination, "destination")
+    return extended(rt, destination, _object_fields(rt, source, "source"))
 
 
 _ABSENT = object()
