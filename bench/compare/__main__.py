@@ -1,11 +1,12 @@
-"""Comparison with etcd, PostgreSQL and an earlier version, on the queries of applications.
+"""Comparison with etcd, MongoDB, PostgreSQL and an earlier version, on applications' queries.
 
-    make bench ARGS="[--baseline DIRECTORY] [--minutes 11] [PART ...]"
+    make bench ARGS="[--baseline DIRECTORY] [--minutes 20] [PART ...]"
 
     basic         create and read by ID with 1, 64 and 512 clients, and latency at a fixed rate
     large         CPU time of a bulk load, count(), a filtered scan, a page and an index build
     replicas      the leader's CPU time for each read that a read replica serves
     applications  YCSB A, B, C and E, and a shop checkout
+    mongodb       small operations and scans, beside linearizable and majority reads of MongoDB
     catch-up      the rate at which a new member receives the data
 
 The result file is saved after each session, in which one system is measured. A part replaces its
@@ -30,11 +31,12 @@ from bench import calibrate
 from bench.compare import results
 from bench.compare.measure import WARM_UP_S
 from bench.compare.parts import PARTS, Session, Settings
-from bench.compare.programs import ETCD, LOADGEN, POSTGRES, install
+from bench.compare.programs import ETCD, LOADGEN, MONGODB, POSTGRES, install
 from bench.compare.systems import driver_requests, verify_checkout
 
 RUN_OVERHEAD_S = WARM_UP_S + 0.2  # connecting, and waiting for the last responses
-RUN_S_MIN = 0.5
+RUN_S_MIN = 5.0  # shorter samples are dominated by checkpoints and other periodic work
+OTHER_SYSTEMS = (ETCD, MONGODB, POSTGRES)
 SHOWN = (
     *("workload", "mode", "clients", "multiplexed", "rate", "per_second", "p99_ms", "cpu_us"),
     *("mb_per_s", "disk_mb_per_s", "errors", "first_error"),
@@ -50,7 +52,7 @@ def parse_options(arguments: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("parts", nargs="*", metavar="PART", help="parts to run, in this order (default: all)")
     add("--baseline", type=Path, metavar="DIRECTORY", help="another checkout to measure as well")
-    add("--minutes", type=float, default=11, help="total time, which sets the length of each run")
+    add("--minutes", type=float, default=20, help="total time, which sets the length of each run")
     add(
         "--seconds", type=float, help="length of each run, instead of --minutes; sets no time limit"
     )
@@ -74,7 +76,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     checkouts = {"faunadb": results.ROOT}
     if options.baseline:
         checkouts["baseline"] = options.baseline.resolve()
-    for recipe in (LOADGEN, ETCD, POSTGRES):
+    for recipe in (LOADGEN, *OTHER_SYSTEMS):
         install(recipe)
     for protocol in ("http1", "http2"):
         driver_requests(protocol)
@@ -124,7 +126,7 @@ class Progress:
         versions = {system: results.commit_of(path) for system, path in settings.checkouts.items()}
         part: dict[str, Any] = {
             "date": results.now(),
-            "versions": versions | {recipe.name: recipe.version for recipe in (ETCD, POSTGRES)},
+            "versions": versions | {recipe.name: recipe.version for recipe in OTHER_SYSTEMS},
             "machine": calibrate.measure(Path(tempfile.gettempdir())),
             "seconds": settings.seconds,
             "runs": [],

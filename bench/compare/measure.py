@@ -91,9 +91,9 @@ class Meter:
         command, pipe = [*DIE_WITH_PARENT, str(install(LOADGEN))], subprocess.PIPE
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as loadgen:
             try:
-                _exchange(loadgen, json.dumps(job))
+                exchange_line(loadgen, json.dumps(job))
                 with self._cpu_per_operation(row):
-                    row |= json.loads(_exchange(loadgen, ""))
+                    row |= json.loads(exchange_line(loadgen, ""))
             finally:
                 loadgen.kill()
         return row
@@ -122,7 +122,7 @@ class Meter:
         row["cpu_us"], row["member_cpu_us"] = round(sum(each_us), 3), each_us
 
 
-def _exchange(loadgen: "subprocess.Popen[str]", line: str) -> str:
+def exchange_line(loadgen: "subprocess.Popen[str]", line: str) -> str:
     assert loadgen.stdout is not None
     assert loadgen.stderr is not None
     print(line, file=loadgen.stdin, flush=True)

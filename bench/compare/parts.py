@@ -18,6 +18,7 @@ import httpx
 from bench import calibrate, preload
 from bench.compare import systems, workloads
 from bench.compare.measure import Meter, Observer, Row, cpu_s
+from bench.compare.mongodb import mongodb
 from bench.compare.systems import Fauna, System, add_learner, members_of
 
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
@@ -28,6 +29,7 @@ CLIENTS = (1, 64, 512)
 BASIC = ("read", "create")  # reads come first, so that every system reads the same data
 APPLICATIONS = ("ycsb-c", "ycsb-b", "ycsb-a", "ycsb-e", "checkout")
 QUERIES = ("count", "filtered-scan", "index-page")
+SCANS = ("count", "filtered-scan", "top-10", "grouped-sum")
 REPLICA_CLIENTS = (1, 32)
 STALENESS = "x-max-staleness-ms"
 MB = 1_000_000
@@ -149,6 +151,40 @@ def large_operations(settings: Settings, name: str, only: str = "") -> Iterator[
                 yield meter.once(workload, system.build_index)
             else:
                 yield meter.run(workload, 1) | {"documents": count}
+
+
+# ---------------------------------------------------------------- MongoDB
+
+
+def against_mongodb(settings: Settings) -> list[Session]:
+    reads, fixed_s = len(SCANS) + len(CLIENTS), 10 + settings.large_documents / 2000
+    return [
+        Session("faunadb", partial(_ours_beside_mongodb, settings), reads + len(CLIENTS), fixed_s),
+        Session("mongodb", partial(_mongodb, settings), 2 * reads + len(CLIENTS), fixed_s),
+    ]
+
+
+def _ours_beside_mongodb(settings: Settings) -> Iterator[Row]:
+    with settings.start("faunadb", 3) as system:
+        meter = settings.meter(system, settings.large_documents)
+        meter.load("Item")
+        yield from _scans_and_reads(meter)
+        yield from (meter.run("create", clients) for clients in CLIENTS)
+
+
+def _mongodb(settings: Settings) -> Iterator[Row]:
+    with mongodb(3) as system:
+        meter = settings.meter(system, settings.large_documents)
+        meter.load("Item")
+        yield from _scans_and_reads(meter)
+        system.read_concern = "majority"
+        yield from (row | {"system": "mongodb-majority"} for row in _scans_and_reads(meter))
+        yield from (meter.run("create", clients) for clients in CLIENTS)
+
+
+def _scans_and_reads(meter: Meter) -> Iterator[Row]:
+    yield from (meter.run(workload, 1) | {"documents": meter.documents} for workload in SCANS)
+    yield from (meter.run("read", clients) for clients in CLIENTS)
 
 
 # ---------------------------------------------------------------- read replicas
@@ -276,5 +312,6 @@ PARTS: Mapping[str, Callable[[Settings], Sequence[Session]]] = {
     "large": large,
     "replicas": replicas,
     "applications": applications,
+    "mongodb": against_mongodb,
     "catch-up": catch_up,
 }

@@ -32,6 +32,8 @@ TITLES = {
     "checkout": "Checkout",
     "count": "count()",
     "filtered-scan": "Filtered scan",
+    "top-10": "Top 10 without an index",
+    "grouped-sum": "Sum by 100 groups",
     "bulk-load": "Bulk load",
     "index-build": "Index build",
     "index-page": "Index page of 64",
@@ -51,6 +53,8 @@ SERIES = {  # the system, and whether clients share connections
     "etcd": ("etcd", False),
     "etcd, shared connections": ("etcd", True),
     "PostgreSQL": ("postgresql", False),
+    "MongoDB": ("mongodb", False),
+    "MongoDB, majority reads": ("mongodb-majority", False),
 }
 CHARTED = ("faunadb", "faunadb, HTTP/2", "baseline", "etcd", "PostgreSQL")
 OURS = ("baseline", "faunadb")
@@ -68,7 +72,7 @@ class Case:
     @property
     def title(self) -> str:
         title = TITLES.get(self.workload, "New member")
-        if self.part != "basic" or self.fixed_rate:
+        if self.clients is None or self.fixed_rate:
             return title
         return f"{title}, {self.clients} client{'' if self.clients == 1 else 's'}"
 
@@ -77,6 +81,9 @@ BASIC = [Case("basic", name, clients) for name in ("create", "read") for clients
 FIXED_RATE = [Case("basic", name, 64, fixed_rate=True) for name in ("create", "read")]
 APPLICATIONS = [Case("applications", name) for name in TITLES if name.startswith(("ycsb", "check"))]
 LARGE = [Case("large", name) for name in LARGE_TARGETS]
+MONGODB = [Case("mongodb", case.workload, case.clients) for case in BASIC] + [
+    Case("mongodb", name) for name in ("count", "filtered-scan", "top-10", "grouped-sum")
+]
 CATCH_UP = Case("catch-up", "catch-up")
 
 
@@ -114,6 +121,8 @@ class Report:
             "applications": self._compared("applications", speed, APPLICATIONS, "per_second"),
             "applications-cpu": self._table(f"{cpu} per operation", APPLICATIONS, "cpu_us"),
             "large": self._compared("large", f"{cpu} (less is better)", LARGE, "cpu_us"),
+            "mongodb": self._table("Operations per second", MONGODB, "per_second"),
+            "mongodb-cpu": self._table(f"{cpu} per operation", MONGODB, "cpu_us"),
             "replicas": self._replicas(),
             "catch-up": self._catch_up(),
             "profiles": self._profile_tables(),

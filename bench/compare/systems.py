@@ -63,7 +63,7 @@ class System(ABC):
         raise NotImplementedError
 
 
-def _batches(documents: Sequence[Document], size: int) -> Iterator[Sequence[Document]]:
+def batches(documents: Sequence[Document], size: int) -> Iterator[Sequence[Document]]:
     return (documents[start : start + size] for start in range(0, len(documents), size))
 
 
@@ -71,7 +71,7 @@ def _text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))
 
 
-def _operation(
+def job_operation(
     share: float, operation: Operation, request: Sequence[Any], count_label: str = ""
 ) -> Job:
     """Return an `operation` of the load generator. `request` is a statement and its arguments."""
@@ -117,7 +117,7 @@ class Fauna(System):
         self._client = Client(self.leader.address.endpoint, self._secret, query_timeout=timeout)
 
     def load(self, collection: str, documents: Sequence[Document], *, ids: bool = True) -> None:
-        for batch in _batches(documents, LOAD_BATCH):
+        for batch in batches(documents, LOAD_BATCH):
             values = [{"id": str(each["key"]), **each} for each in batch] if ids else batch
             text = f".forEach(document => {collection}.create(document))"
             self._client.query(python_query(("", values, text)))
@@ -144,7 +144,7 @@ class Fauna(System):
                 for name, value in (*headers, *self.extra_headers)
             ],
             "Operations": [
-                _operation(share, op, ("", bodies[repr(op.fql)]), '"data"')
+                job_operation(share, op, ("", bodies[repr(op.fql)]), '"data"')
                 for share, op in workload.operations
             ],
         }
@@ -192,7 +192,7 @@ class Etcd(System):
 
     def __init__(self, pids: Mapping[MemberAddress, int]) -> None:
         for address in pids:
-            wait_until(partial(_is_listening, address), "etcd listens")
+            wait_until(partial(is_listening, address), "etcd listens")
         leader = wait_until(lambda: next(filter(_is_etcd_leader, pids), None), "etcd has a leader")
         self._addresses = sorted(pids, key=lambda address: address != leader)
         self.pids = [pids[address] for address in self._addresses]
@@ -207,7 +207,7 @@ class Etcd(System):
             }
 
         with httpx.Client(timeout=TIMEOUT_S, trust_env=False) as client:
-            for batch in _batches(documents, ETCD_OPERATIONS_MAX):
+            for batch in batches(documents, ETCD_OPERATIONS_MAX):
                 url = f"{self._addresses[0].endpoint}/v3/kv/txn"
                 client.post(url, json={"success": list(map(put, batch))}).raise_for_status()
 
@@ -215,7 +215,7 @@ class Etcd(System):
         operations = []
         for share, op in workload.operations:
             method, *arguments = op.etcd
-            operation = _operation(share, op, (f"/etcdserverpb.KV/{method}", *arguments))
+            operation = job_operation(share, op, (f"/etcdserverpb.KV/{method}", *arguments))
             if method == "Put":  # its response has no document
                 operation |= {"Expect": [], "Documents": "0"}
             operations.append(operation)
@@ -227,7 +227,7 @@ class Etcd(System):
         }
 
 
-def _is_listening(address: MemberAddress) -> bool:
+def is_listening(address: MemberAddress) -> bool:
     return not is_free(address.host, address.client_port)
 
 
@@ -292,7 +292,7 @@ class Postgres(System):
 
     def load(self, collection: str, documents: Sequence[Document], *, ids: bool = True) -> None:
         columns = "(id, doc) select (d->'key')::bigint, d" if ids else "(doc) select d"
-        for batch in _batches(documents, LOAD_BATCH):
+        for batch in batches(documents, LOAD_BATCH):
             source = f"jsonb_array_elements('{_text(batch)}') d"
             self.sql(f"insert into {collection} {columns} from {source};")
 
@@ -307,7 +307,7 @@ class Postgres(System):
             "Protocol": "postgres",
             "Endpoints": [self._url],
             "ClientsPerConnection": -(-clients // POSTGRES_POOL),
-            "Operations": [_operation(share, op, op.sql) for share, op in workload.operations],
+            "Operations": [job_operation(share, op, op.sql) for share, op in workload.operations],
         }
 
 

@@ -5,7 +5,7 @@ checks each response against the operation's expectations.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 # The placeholders, in the order of the variables in `loadgen/workload.go`.
@@ -63,8 +63,9 @@ class Operation:
     """One request for each system, and what a valid response contains."""
 
     fql: tuple[Any, ...]  # alternating text and values, as in a driver's template
-    sql: tuple[Any, ...]  # the statement and its parameters
+    sql: tuple[Any, ...] = ()  # the statement and its parameters
     etcd: tuple[Any, ...] = ()  # the method and its arguments; empty if etcd has no equivalent
+    mongodb: Mapping[str, Any] = field(default_factory=dict)  # the command
     new_key: bool = False
     expect: tuple[str, ...] = (NAME,)
     documents: int = 1
@@ -76,12 +77,14 @@ CREATE = Operation(
     ("Item.create(", item(KEY), ")"),
     ("insert into item (doc) values ($1) returning id, doc", item(KEY)),
     ("Put", f"Item/{KEY}", item(KEY)),
+    {"insert": "Item", "documents": [item(KEY)]},
     new_key=True,
 )
 READ = Operation(
     ("Item.byId(", str(KEY), ")"),
     ("select id, doc from item where id = $1", KEY),
     ("Range", f"Item/{KEY}"),
+    {"find": "Item", "filter": {"_id": KEY}, "limit": 1, "singleBatch": True},
 )
 YCSB_READ = Operation(
     ("Record.byId(", str(KEY), ")"),
@@ -209,11 +212,12 @@ def workloads(documents: int) -> Mapping[str, Workload]:
     def ycsb(*operations: tuple[float, Operation]) -> Workload:
         return Workload(operations, ("Record",), zipfian=True)
 
-    def counting(fql: str, condition: str, number: int) -> Workload:
-        sql = f"select count(*) from item {condition}"
-        return Workload(((1, Operation((fql,), (sql,), expect=(), documents=0, number=number)),))
+    def scan(fql: str, pipeline: list[Any], number: int, **fields: Any) -> Workload:
+        command = {"aggregate": "Item", "pipeline": pipeline, "cursor": {"batchSize": 1000}}
+        fields = {"documents": 0, "expect": (), **fields}
+        return Workload(((1, Operation((fql,), mongodb=command, number=number, **fields)),))
 
-    expensive = sum(key % PRICES >= 100 for key in range(FIRST_KEY, FIRST_KEY + documents))
+    keys = range(FIRST_KEY, FIRST_KEY + documents)
     return {
         "create": Workload(((1, CREATE),)),
         "read": Workload(((1, READ),)),
@@ -222,9 +226,30 @@ def workloads(documents: int) -> Mapping[str, Workload]:
         "ycsb-c": ycsb((1, YCSB_READ)),
         "ycsb-e": ycsb((0.95, YCSB_SCAN), (0.05, YCSB_INSERT)),
         "checkout": Workload(((1, CHECKOUT),), ("Product", "Customer")),
-        "count": counting("Item.all().count()", "", documents),
-        "filtered-scan": counting(
-            "Item.where(.price >= 100).count()", "where (doc->'price')::int >= 100", expensive
+        "count": scan(
+            "Item.all().count()",
+            [{"$count": "count"}],
+            documents,
+            sql=("select count(*) from item",),
+        ),
+        "filtered-scan": scan(
+            "Item.where(.price >= 100).count()",
+            [{"$match": {"price": {"$gte": 100}}}, {"$count": "count"}],
+            sum(key % PRICES >= 100 for key in keys),
+            sql=("select count(*) from item where (doc->'price')::int >= 100",),
+        ),
+        "top-10": scan(
+            "Item.all().order(desc(.price)).take(10).toArray()",
+            [{"$sort": {"price": -1}}, {"$limit": 10}],
+            min(documents, PRICES) - 1,
+            label='"price"',
+            documents=10,
+        ),
+        "grouped-sum": scan(
+            "Item.all().groupBy(.category, {total: Set.sum(.price)}).toArray()",
+            [{"$group": {"_id": "$category", "total": {"$sum": "$price"}}}, {"$sort": {"_id": 1}}],
+            sum(key % PRICES for key in keys if key % CATEGORIES == 0),
+            label='"total"',
         ),
         "index-page": Workload(((1, INDEX_PAGE),)),
     }

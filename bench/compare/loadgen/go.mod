@@ -4,6 +4,7 @@ go 1.25.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
+	go.mongodb.org/mongo-driver/v2 v2.3.0
 	golang.org/x/net v0.38.0
 )
 

@@ -1,10 +1,12 @@
-// Command loadgen is the load generator of bench/compare. It drives this database, etcd and
-// PostgreSQL with the same keys, timing and validation. It has a minimal client for each protocol,
-// because it shares the processors with the servers.
+// Command loadgen is the load generator of bench/compare. It drives this database, etcd, MongoDB
+// and PostgreSQL with the same keys, timing and validation. It has a minimal client for each
+// protocol, because it shares the processors with the servers.
 //
 // It reads a job as one line of JSON, connects, warms up and prints "ready". After the next line
 // of input it measures and prints the result as JSON. It disconnects at the end of input. No request
 // is in flight during either pause, so the caller can attribute the servers' CPU time exactly.
+//
+// With the address of a MongoDB server as its argument, it runs the commands in its input instead.
 package main
 
 import (
@@ -24,7 +26,7 @@ import (
 const requestTimeout = 20 * time.Second
 
 type job struct {
-	Protocol             string // http1, http2, grpc or postgres
+	Protocol             string // http1, http2, grpc, mongodb or postgres
 	Endpoints            []string
 	Clients              int // each has at most one request in flight
 	ClientsPerConnection int
@@ -54,6 +56,10 @@ type result struct {
 func main() {
 	debug.SetGCPercent(800)
 	input := bufio.NewReader(os.Stdin)
+	if len(os.Args) == 2 {
+		runCommands(os.Args[1], input)
+		return
+	}
 	line, err := input.ReadBytes('\n')
 	exitOn(err)
 	var j job
@@ -98,6 +104,8 @@ func connect(j *job) ([]connection, error) {
 			clients[n], err = openHTTP2(address, j.Headers)
 		case "grpc":
 			clients[n], err = openEtcd(address)
+		case "mongodb":
+			clients[n], err = openMongoDB(address)
 		case "postgres":
 			clients[n], err = openPostgres(address, j.Operations)
 		default:

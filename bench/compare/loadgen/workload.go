@@ -61,7 +61,7 @@ type operation struct {
 	Share     float64
 	NewKey    bool
 	Statement string     // the SQL statement, or the gRPC method
-	Arguments []template // the HTTP body, the SQL parameters, or the fields of the gRPC request
+	Arguments []template // the HTTP body, the command, the SQL parameters, or the gRPC fields
 	Expect    []template // texts that the response must contain
 	Documents template   // the number of documents in the response, if it is checked
 	Number    template   // the number that must follow Label, if it is checked
