@@ -17,6 +17,7 @@ from faunadb.fql.catalog.error_locations import check_schema
 from faunadb.fql.executor.hints import Hints
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
+from faunadb.fql.planner.planner import IndexPlanner
 from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, missing_cause, read
@@ -84,7 +85,7 @@ def run(
     `OverBudget` if the budget runs out.
     """
     compiler = within_budget(program.compiler, budget)
-    rt = Runtime(query_view(view), context, compiler, steps_left=budget.steps_max)
+    rt = Runtime(query_view(view), context, compiler, budget.steps_max, IndexPlanner())
     rt.is_on_loop = budget.check_time is not None
     if program.read_only:
         rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"

@@ -86,6 +86,11 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     failure: str = ""  # Why its build failed.
     text: TextFields | None = None  # Set for a text index, which has neither terms nor values.
     analyzer: str = ""  # The `analyzer_version` of the entries of a text index.
+    is_outdated: bool = False  # True if another collation version sorted its values.
+
+    def is_complete_at(self, ts: int) -> bool:
+        """Return whether it can be read, and stores the entries of every document of that time."""
+        return self.status is IndexStatus.COMPLETE and self.since_us <= ts and not self.is_outdated
 
     @cached_property
     def paths(self) -> tuple[Path, ...]:
@@ -180,6 +185,11 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def indexed_field_names(self) -> frozenset[str]:
         """The `field_names` of all maintained indexes."""
         return frozenset().union(*[index.field_names or () for index in self.maintained_indexes])
+
+    @cached_property
+    def indexed_paths(self) -> frozenset[tuple[str | int, ...]]:
+        """The parts of each path that is a term or a value of an index."""
+        return frozenset([path.parts for index in self.indexes for path in index.paths])
 
     @cached_property
     def computed_field_names(self) -> frozenset[str]:

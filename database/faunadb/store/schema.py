@@ -300,6 +300,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         failure=backing.get("reason", ""),
         text=shape.text,
         analyzer=backing.get("analyzer", ""),
+        is_outdated=bool(shape.values) and backing["collation"] != COLLATION_VERSION,
     )
 
 

@@ -6,6 +6,7 @@ ordered by code point.
 """
 
 import itertools
+import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
 
@@ -46,6 +47,8 @@ _RANKS = {
 
 def order_key(value: Any) -> Any:
     """Return a sort key that orders values as an index does, with null last."""
+    if isinstance(value, float) and math.isnan(value):
+        return (*order_key(math.inf), 1)
     key: Any = value
     match value:
         case None:

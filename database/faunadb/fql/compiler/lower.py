@@ -311,6 +311,7 @@ def lambda_code(
         source=scope.source,
         site=site,
         term=term,
+        parameter="" if term is None else parameters[0].name,
     )
 
 

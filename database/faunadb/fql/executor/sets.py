@@ -169,6 +169,8 @@ class IndexSet(SetValue):
     size: int
     author: Context = field(compare=False)
     origin: Any = field(default=None, compare=False)  # Used only for performance hints.
+    # The index that the planner chose, which has no name if it belongs to a unique constraint.
+    backing: IndexDefinition | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         definition, rows, reader, at = self._open(rt, after)
@@ -219,7 +221,7 @@ class IndexSet(SetValue):
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
         coll = rt.schema.collections.get(self.coll)
-        return None if coll is None else coll.index(self.index)
+        return self.backing or (None if coll is None else coll.index(self.index))
 
     def reverse(self) -> SetValue:
         return replace(self, backward=True)
@@ -305,6 +307,10 @@ class WhereSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        planned = rt.planner.filtered(rt, self)
+        return self._matches(rt, after) if planned is self else planned.elements(rt, after)
+
+    def _matches(self, rt: Runtime, after: Any) -> Elements:
         if (scan := block_scan(rt, self, after)) is not None:
             yield from scan.elements(rt)
             if scan.is_finished:
@@ -319,10 +325,15 @@ class WhereSet(SetValue):
                 raise add_callback_frame(type_mismatch("Boolean", type_name(found)), function)
 
     def count(self, rt: Runtime) -> int:
+        planned = rt.planner.filtered(rt, self, is_unordered=True)
+        if planned is not self:
+            return planned.count(rt)
         scan = block_scan(rt, self, None)
         return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
 
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
+        if rt.planner.filtered(rt, self) is not self:
+            return None
         return block_scan(
             rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
         )
@@ -525,6 +536,9 @@ class OrderSet(SetValue):
     needed: int | None = field(default=None, compare=False)
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
+        is_finished, after = yield from rt.planner.sorted(rt, self, after)
+        if is_finished:
+            return
         orderings, left = self.orderings or BY_VALUE, self.needed
         cutoff = Cutoff(orderings)
 
@@ -653,6 +667,9 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
     A page that is full at the end of a batch ends there. This avoids scanning an entire collection
     only to learn that nothing else matches. The next page may then be empty, as in Fauna.
     """
+    planned = rt.planner.filtered(rt, source)
+    if planned is not source:
+        return page(rt, planned, size, after)
     items: list[Any] = []
     next_after = None
     left = step = max(size, WHERE_BATCH_MIN)

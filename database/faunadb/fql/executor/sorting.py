@@ -89,7 +89,7 @@ def rows_after(
 
     `read` yields the rows after a position of the source, or all rows for None.
     """
-    last, has_passed = _as_tuples(keys), False
+    last, has_passed = as_tuples(keys), False
     for batch in read(None):
         found = []
         for row in batch:
@@ -108,6 +108,6 @@ def rows_after(
             yield [row for row in batch if row[:-2] == last]
 
 
-def _as_tuples(key: Any) -> Any:
+def as_tuples(key: Any) -> Any:
     """Restore a sort key from a cursor, which turns tuples into lists."""
-    return tuple(map(_as_tuples, key)) if type(key) is list else key
+    return tuple(map(as_tuples, key)) if type(key) is list else key

@@ -18,7 +18,7 @@ Note: a `Doc` caches the version that it read only until the query's next write.
 cited here are in `docs/internals/safety.md`.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
@@ -221,8 +221,8 @@ class LambdaCode:
     """
 
     __slots__ = (
-        "body", "captures", "lets", "parameters", "site", "source", "steps", "term", "text",
-        "variadic",
+        "body", "captures", "conditions", "lets", "parameter", "parameters", "site", "source",
+        "steps", "term", "text", "variadic",
     )  # fmt: skip
 
     def __init__(
@@ -238,6 +238,7 @@ class LambdaCode:
         source: str,
         site: tuple[str, tuple[int, int]] | None = None,
         term: Term | None = None,
+        parameter: str = "",
     ) -> None:
         self.parameters = parameters
         self.variadic = variadic
@@ -249,6 +250,8 @@ class LambdaCode:
         self.source = source
         self.site = site
         self.term = term
+        self.parameter = parameter  # The name of the argument that `term` describes.
+        self.conditions: Any = None  # The planner's analysis of `term`, once it is needed.
 
 
 class Lambda:
@@ -440,6 +443,26 @@ class Compiler(Protocol):
         """Raise `OverBudget` if the caller is on the event loop and its time has run out."""
 
 
+# Elements and their positions. It returns whether the set has ended, and the last position.
+SortedPrefix = Generator[tuple[Any, Any], None, tuple[bool, Any]]
+
+
+class Planner:
+    """The choice of how to read a set. This one always scans, and `fql.planner` uses indexes."""
+
+    def filtered(self, rt: "Runtime", source: SetValue, *, is_unordered: bool = False) -> SetValue:  # noqa: ARG002
+        """Return `source`, a result of `where`, or a set with the same elements and positions.
+
+        With `is_unordered`, the result is only counted, and may have another order.
+        """
+        return source
+
+    def sorted(self, rt: "Runtime", source: SetValue, after: Any) -> SortedPrefix:  # noqa: ARG002
+        """Yield the elements of a result of `order` for as long as they need not be sorted."""
+        yield from ()
+        return False, after
+
+
 @dataclass(slots=True, eq=False, repr=False)
 class Runtime:
     """The mutable state of one running query.
@@ -451,6 +474,7 @@ class Runtime:
     context: Context
     compiler: Compiler
     steps_left: int
+    planner: Planner = Planner()  # noqa: RUF009 - it has no state
     # `check_budget` is due when `steps_left` falls below this, which is never negative.
     checkpoint: int = field(init=False)
     schema: Schema = field(init=False)  # Always `view.schema`.

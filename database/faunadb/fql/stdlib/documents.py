@@ -11,7 +11,7 @@ from faunadb.fql.documents import writes
 from faunadb.fql.documents.upsert import upsert
 from faunadb.fql.executor.index_lookup import all_documents, authorize_list
 from faunadb.fql.executor.sets import WhereSet, iterate
-from faunadb.fql.runtime.calls import call_value, set_predicate_holds
+from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import definition_value
 from faunadb.fql.runtime.errors import invalid_argument
@@ -137,7 +137,7 @@ def all_(rt: Runtime, this: Collection, *bounds: Any) -> Any:
 
 @method("Collection#", "where", "(pred: ($doc => Boolean | Null)) => Set<$doc>", effect=READ)
 def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
-    """Return the set of documents for which the predicate is true, by scanning the collection."""
+    """Return the set of documents for which the predicate is true, in ID order."""
     source = all_documents(rt, this.id)
     return WhereSet(source, predicate, rt.explicit_at, source.size)
 
@@ -145,10 +145,8 @@ def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
 @method("Collection#", "firstWhere", "(pred: ($doc => Boolean | Null)) => $doc | Null", effect=READ)
 def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     """Return the first document for which the predicate is true, or null."""
-    for item in iterate(rt, all_documents(rt, this.id)):
-        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
-            return item
-    return None
+    source = all_documents(rt, this.id)
+    return next(iterate(rt, WhereSet(source, predicate, rt.explicit_at, source.size)), None)
 
 
 @getter("Collection#", "definition", "CollectionDef")

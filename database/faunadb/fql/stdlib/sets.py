@@ -267,10 +267,7 @@ def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
 @method("Set#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     """Return the first element for which the predicate is true, or null."""
-    for item in iterate(rt, this):
-        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
-            return item
-    return None
+    return next(iterate(rt, WhereSet(this, predicate, rt.explicit_at, this.size)), None)
 
 
 @method("Set#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)

@@ -1,0 +1,157 @@
+"""Evaluation of the operands of conditions, and their translation into stored values.
+
+An index matches terms by their encoding, and FQL has looser rules. `1 == 1.0`, so a number needs
+two lookups. A reference to a missing document equals null, so neither can be looked up. `<`
+compares strings by code unit, and an index sorts them by collation, so strings have no range. A
+condition that cannot be translated exactly is left to the predicate.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+from faunadb.errors import QueryError
+from faunadb.fql.executor.member_access import get_member, resolve_callee
+from faunadb.fql.planner.choice import LOOKUPS_MAX, Between, Constraint, OneOf
+from faunadb.fql.planner.conditions import Condition
+from faunadb.fql.planner.fields import Fields
+from faunadb.fql.runtime.budget import STEP_BYTES
+from faunadb.fql.runtime.calls import call_value
+from faunadb.fql.runtime.documents import exists
+from faunadb.fql.runtime.operators import OPERATORS
+from faunadb.fql.runtime.state import READ, Doc, Lambda, Runtime
+from faunadb.fql.syntax.simple import (
+    ArrayOf,
+    Captured,
+    Constant,
+    MethodCall,
+    Opaque,
+    Operation,
+    Term,
+)
+from faunadb.fql.syntax.unparse import unparse
+from faunadb.model.schema import Path
+from faunadb.model.values import Date, Long, Ref, Time, Uuid, Value, replace_surrogates
+
+_EXACT_DOUBLES_MAX = 2**53  # From here on, several integers equal the same Double.
+_NUMBER_RANGE = (-math.inf, math.nan)  # NaN is the greatest number.
+_RANGES: dict[type, tuple[Value, Value]] = {
+    int: _NUMBER_RANGE,
+    float: _NUMBER_RANGE,
+    Time: (Time(-(2**63) * 10**9), Time((2**63 - 1) * 10**9)),
+    Date: (Date(-(2**63)), Date(2**63 - 1)),
+}
+
+
+def operand_values(rt: Runtime, function: Lambda, condition: Condition, at: int | None) -> Any:
+    """Return the values that a condition of `function` compares with, or None if that fails.
+
+    `at` is the time of the predicate's set. The predicate raises any error again when it is called.
+    """
+    saved = rt.at, rt.effect_limit, rt.hints
+    rt.at, rt.effect_limit, rt.hints = rt.base_at if at is None else at, READ, None
+    try:
+        values = [_evaluate(rt, function, operand) for operand in condition.operands]
+        if condition.relation == "is in":
+            return values[0] if type(values[0]) is list else None
+        if condition.relation == "equals":
+            for value in values:
+                if type(value) is Doc and not exists(rt, value):
+                    return None
+    except QueryError:
+        return None
+    finally:
+        rt.at, rt.effect_limit, rt.hints = saved
+    return values
+
+
+def _evaluate(rt: Runtime, function: Lambda, term: Term) -> Any:
+    rt.charge(1)
+    match term:
+        case Constant(value):
+            return value
+        case Captured(slot, names):
+            found = function.captured[slot]
+            for name in names:
+                found = get_member(rt, found, name)
+            return found
+        case ArrayOf(elements):
+            return [_evaluate(rt, function, element) for element in elements]
+        case Operation(operator, left, right) if operator in OPERATORS:
+            operands = _evaluate(rt, function, left), _evaluate(rt, function, right)
+            return OPERATORS[operator](rt, *operands)
+        case MethodCall(name, receiver, arguments):
+            callee = resolve_callee(rt, _evaluate(rt, function, receiver), name)
+            return call_value(rt, callee, [_evaluate(rt, function, one) for one in arguments])
+        case Opaque(node):
+            text = f"() => ({unparse(node)})"
+            rt.charge(len(text) >> 2)
+            code = rt.compiler.closure(text, function.code.captures, "*operand*")
+            return rt.call(Lambda(code, function.captured), ())
+    return None
+
+
+def constraint_of(
+    rt: Runtime, condition: Condition, values: Sequence[Any], fields: Fields
+) -> Constraint | None:
+    """Return the constraint on stored values that `condition` implies, or None."""
+    path, relation = condition.path, condition.relation
+    if relation in ("above", "below"):
+        bound = int(values[0]) if type(values[0]) is Long else values[0]
+        if (ends := _RANGES.get(type(bound))) is None:
+            return None
+        low, high = (bound, ends[1]) if relation == "above" else (ends[0], bound)
+        return Between(Path(path.names), low, high)
+    if len(values) > LOOKUPS_MAX:
+        return None
+    stored: dict[Any, Value] = {}
+    for value in values:
+        rt.charge(1 + len(value) // STEP_BYTES if type(value) in (str, bytes) else 1)
+        matches = stored_matches(value, is_structural=relation != "equals")
+        if not matches:
+            return None
+        for match in matches:
+            stored[type(match), repr(match) if type(match) is float else match] = match
+    if relation != "includes":
+        return OneOf(Path(path.names), tuple(stored.values()))
+    if type(values[0]) is str and not fields.is_array(path):
+        return None
+    return OneOf(Path(path.names, mva=True), tuple(stored.values()), fields.is_flat_array(path))
+
+
+def stored_matches(value: Any, *, is_structural: bool) -> tuple[Value, ...]:
+    """Return all stored values that equal `value`, or () if they cannot be listed.
+
+    `is_structural` selects the equality of `includes` instead of that of `==`.
+    """
+    kind = type(value)
+    if kind is str:
+        return (value,) if value.isascii() or replace_surrogates(value) == value else ()
+    if kind in (int, Long, float):
+        return _equal_numbers(value, is_structural=is_structural)
+    if kind is Doc:
+        return (Ref(value.coll, value.id),) if value.name is None else ()
+    return (value,) if kind in (bool, bytes, Time, Date, Uuid) else ()
+
+
+def _equal_numbers(value: float, *, is_structural: bool) -> tuple[Value, ...]:
+    if type(value) is not float:
+        if is_structural and float(value) != value:
+            return (int(value),)
+    elif not abs(value) < _EXACT_DOUBLES_MAX:  # Also NaN, which has many encodings.
+        return ()
+    elif not value.is_integer() or (repr(value) == "-0.0" and not is_structural):
+        return (value,)
+    return (0, 0.0, -0.0) if is_structural and value == 0 else (int(value), float(value))
+
+
+def intersection(one: Between, other: Between) -> Between:
+    """Return a range within both ranges. If their types differ, no value is in both."""
+    if _RANGES[type(one.low)] is not _RANGES[type(other.low)]:
+        return one
+    low: Any = max(one.low, other.low, key=_nan_last)
+    return Between(one.path, low, min(one.high, other.high, key=_nan_last))
+
+
+def _nan_last(value: Any) -> tuple[bool, Any]:
+    return type(value) is float and math.isnan(value), value

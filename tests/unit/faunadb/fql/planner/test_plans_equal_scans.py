@@ -1,0 +1,246 @@
+"""A query has the same result with the planner as with plain scans.
+
+Schemas, documents, roles and queries are random. The only accepted difference is that an error of
+the plain scan disappears.
+"""
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from random import Random
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from faunadb.fql import evaluate
+from faunadb.fql.planner import merging, reading
+from faunadb.fql.runtime.state import Planner
+from faunadb.store.catalog import definitions, index_backfill
+from support.fql.engine_store import EngineStore
+from support.store import LEADER_TERM, next_build_step
+
+LONG = "m" * 300  # Index keys hold only the beginning of this string.
+FAMILIES = [
+    ["0", "0.0", "-0.0", "1", "1.0", "1.5", "-1", "2", "Math.NaN", "Math.Infinity"],
+    ["9007199254740992", "9007199254740993", "9007199254740992.0", "1", "true"],
+    ['"a"', '"B"', '"b"', '"ab"', '"é"', '"z"', '""', '"1"', f'"{LONG}a"', f'"{LONG}B"'],
+    ['Time("2020-01-01T00:00:00Z")', 'Time("1960-01-01T00:00:00Z")', "TransactionTime()"],
+    ['Date("2020-01-01")', 'Date("2021-01-01")', "true", "false", 'Bytes("AA==")'],
+    ['R.byId("1")', 'R.byId("2")', 'R.byId("3")', "null"],  # The third one does not exist.
+    ["null", "[]", "[1]", '["a", ["b"]]', "[1.0, 1, 2]", "{ x: 1 }", '{ x: "a" }'],
+]
+PATHS = [".a", ".a", ".a", ".b", ".b", ".b", ".c", ".tags", ".o.x", ".a.x", ".twice"]
+READERS = ["admin", "admin", "server", "@role/Some", "@role/Every"]
+SETUP = """
+  Collection.create({ name: "R", history_days: 1 })
+  Collection.create({
+    name: "C", history_days: 1, wildcard: "Any",
+    fields: { tags: { signature: "Array<String | Number>?" }, o: { signature: "{ x: Any }?" } },
+    computed_fields: { twice: { body: "d => d.a?.x ?? d.b" } } })
+  Role.create({ name: "Every", privileges: ["C", "R"].map(name =>
+    { resource: name, actions: { read: true, history_read: true, create: true, write: true } }) })
+  Role.create({ name: "Some", privileges: [
+    { resource: "C", actions: { read: "d => d.shown", history_read: "d => d.c != 1" } },
+    { resource: "R", actions: { read: "d => d.id == 1" } }] })
+  null"""
+
+
+class Scenario:
+    def __init__(self, seed: int) -> None:
+        self.rng = rng = Random(seed)
+        self.store = EngineStore()
+        pool = [value for family in rng.sample(FAMILIES, rng.randint(1, 3)) for value in family]
+        self.values = rng.sample(pool, min(len(pool), rng.randint(3, 7)))
+        self.indexes: list[tuple[list[str], list[str]]] = []
+        self.times: list[int] = []
+        self.store.data(SETUP)
+        self.store.data("R.create({ id: 1, x: 1 }); R.create({ id: 2, x: 'a' }); null")
+
+    def value(self, path: str = "") -> str:
+        if path == ".ts":
+            return f"Time.epoch({self.rng.choice(self.times)}, 'microseconds')"
+        return self.rng.choice(["1", "1.0", "2", "'a'", "'b'"] if path == ".tags" else self.values)
+
+    def writes(self, count: int) -> str:
+        rng, statements = self.rng, []
+        for doc_id in rng.sample(range(1, 25), count):
+            tags = ", ".join(self.value(".tags") for _ in range(rng.randrange(4)))
+            fields = [f"{name}: {self.value()}" for name in "abc" if rng.random() < 0.9]
+            fields += [f"tags: [{tags}]", f"shown: {json.dumps(rng.random() < 0.7)}"]
+            fields += [f"o: {{ x: {self.value()} }}"] * (rng.random() < 0.95)
+            data, doc = ", ".join(fields), f"C.byId({doc_id})"
+            change = "delete()" if rng.random() < 0.2 else f"replace({{ {data} }})"
+            create = f"C.create({{ id: {doc_id}, {data} }})"
+            statements.append(f"if ({doc}.exists()) {doc}!.{change} else {create}")
+        return "\n".join([*statements, "null"])
+
+    def write(self, count: int) -> None:
+        self.store.query(self.writes(count))  # It may violate a unique constraint.
+        self.times.append(self.store.now_us)
+
+    def define(self) -> None:
+        """Replace the indexes. The previous ones still inspire queries."""
+        rng, indexes = self.rng, {}
+        for number in range(rng.randint(2, 4)):
+            terms = rng.sample(PATHS, rng.choice([0, 1, 1, 1, 2]))
+            values = rng.sample([*PATHS, ".ts"], rng.randint(not terms, 2))
+            self.indexes.append((terms, values))
+            indexes[f"i{number}"] = {
+                "terms": [{"field": p, "mva": p == ".tags" or rng.random() < 0.2} for p in terms],
+                "values": [
+                    {"field": p, "order": rng.choice(["asc", "desc"]), "mva": rng.random() < 0.1}
+                    for p in values
+                ],
+            }
+        self.named = self.indexes[-len(indexes) :]
+        self.store.data("C.definition.update({ indexes: null }).name")
+        self.store.data(f"C.definition.update({{ indexes: {json.dumps(indexes)} }}).name")
+        if rng.random() < 0.3:
+            self.indexes.append(([".a", ".b", ".c"], []))
+            self.store.query("C.definition.update({ constraints: [{ unique: ['a', 'b', 'c'] }] })")
+
+    def build_step(self) -> bool:
+        store = self.store
+        store.now_us += 1_000_000
+        with store.world.kv.read() as reader:
+            root = store.engine.view(
+                reader, store._schemas(reader), store.now_us, store.world.ids.generate
+            )
+            view = next_build_step(root)
+            if view is not None:
+                store.world.now_us = store.now_us - 1
+                store.world.commit(view.effects(store.world.overlay.last, LEADER_TERM))
+        return view is not None
+
+    def condition(self, path: str, *, is_term: bool) -> str:
+        rng = self.rng
+        one, other = self.value(path), rng.choice([self.value(path), "v", "box.v"])
+        field = "d" + path.replace(".x", rng.choice([".x", "?.x", "?.x"]))
+        forms = [f"{field} == {one}", f"{other} == {field}", f"[{one}, {other}].includes({field})"]
+        forms += [f"({field} == {one} || {field} == {other})"]
+        if path == ".tags" or rng.random() < 0.1:
+            forms = [f"{field}.includes({one})"]
+        if not is_term:
+            above, below = rng.choice([">", ">="]), rng.choice(["<", "<="])
+            forms += [f"{field} {above} {one}", f"{one} {above} {field}", f"{field} != {one}"]
+            forms += [f"{field} {above} {one} && {field} {below} {other}"]
+        return rng.choice(forms)
+
+    def selection(self, number: int) -> str:
+        rng = self.rng
+        terms, values = self.indexes[number]
+        parts = [self.condition(path, is_term=True) for path in terms]
+        source = rng.choice(["C.all()"] * 6 + ["C.all().reverse()", "C.all({ from: 5 })"])
+        named = number - len(self.indexes) + len(self.named)
+        if rng.random() < 0.3 and (terms, values) in self.named[named : named + 1]:
+            source = f"C.i{named}({', '.join(map(self.value, terms))})"
+            source, parts = source + rng.choice(["", ".reverse()"]), []
+        parts += [self.condition(path, is_term=False) for path in values if rng.random() < 0.5]
+        extras = ["d.shown", "d.id == 7", "d.c != d.b", self.condition(".c", is_term=False)]
+        parts += rng.sample(extras, rng.random() < 0.3)
+        rng.shuffle(parts)
+        joint = rng.choice([" && ", " && ", ").where(d => "])
+        return f"{source}.where(d => {joint.join(parts)})" if parts else source
+
+    def set(self) -> str:
+        rng = self.rng
+        number = rng.randrange(max(0, len(self.indexes) - 5), len(self.indexes))
+        text, values = self.selection(number), self.indexes[number][1]
+        if values and rng.random() < 0.6:
+            other = self.selection(number)
+            joined = [f"{text}.concat({other})", f"[{text}, {other}].toSet().flatMap(s => s)"]
+            fields = rng.choice([values, values[:1], values[1:] or values])
+            orderings = [f"{rng.choice(['asc', 'desc'])}({path})" for path in fields]
+            text = f"{rng.choice([text, text, *joined])}.order({', '.join(orderings)})"
+        return text + rng.choice(["", "", "", ".reverse()", ".take(3)", ".drop(1)"])
+
+    def variables(self) -> str:
+        return f"let v = {self.value()}\nlet box = {{ v: {self.value()} }}\n"
+
+    def query(self) -> str:
+        rng, source = self.rng, self.set()
+        past = f"at ({self.value('.ts')})"
+        reads = [".map(.id).toArray()"] * 4 + [".count()", ".first()?.id", ".last()?.id"]
+        reads += [".firstWhere(d => d.b == v)?.id", ".map(d => [d.a, d.b, d.tags]).toArray()"]
+        read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
+        forms = [source + read] * 6 + [
+            f"{past} {{ {source}{read} }}",
+            f"let s = {past} {{ {source} }}\ns.where({test}){read}",
+            f"let s = {source}\nlet t = {past} {{ s.where({test}) }}\nt{read}",
+            f"{self.writes(3)}\n{source}{read}",
+        ]
+        return self.variables() + rng.choice(forms)
+
+    def both(self, text: str, who: str) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return the responses of the planner and of plain scans, at the same time."""
+        planned = self.store.query(text, who, commit=False)
+        self.store.now_us -= 1_000_000
+        with patch.object(evaluate, "IndexPlanner", Planner):
+            return planned, self.store.query(text, who, commit=False)
+
+    def check(self, count: int, outcomes: Counter[str]) -> None:
+        for _ in range(count):
+            text, who = self.query(), self.rng.choice(READERS)
+            planned, plain = self.both(text, who)
+            assert plain["data"] is None or "invalid_query" not in str(plain["data"]), plain
+            if plain["status"] == 200:
+                assert plain["data"] == planned["data"], (who, text, self.named)
+                if plain["data"] and planned["stats"]["read_ops"] < plain["stats"]["read_ops"]:
+                    outcomes["found with fewer reads"] += 1
+            assert planned["status"] < 500
+            outcomes["all"] += 1
+
+    def check_pages(self) -> None:
+        """Replace the indexes between the pages of a set."""
+        source, who = self.set(), self.rng.choice(READERS)
+        start = f"{self.variables()}{source}.map(.id)"
+        _, plain = self.both(f"{start}.toArray()", who)
+        if plain["status"] != 200:
+            return
+        page = self.store.data(f"{start}.paginate(2)", who)
+        found = page["data"]
+        while "after" in page:
+            if self.rng.random() < 0.3 and "C.i" not in source:
+                self.define()
+            page = self.store.data("Set.paginate(after)", who, after=page["after"])
+            found += page["data"]
+        assert plain["data"] == found, (who, start)
+
+
+@pytest.fixture(autouse=True)
+def small_batches() -> Iterator[None]:
+    """Let a few documents reach the code for large lookups."""
+    with (
+        patch.multiple(reading, FIRST_ENTRIES=4, ELEMENTS_MAX=16),
+        patch.object(merging, "RUN_MAX", 5),
+    ):
+        yield
+
+
+def run_scenario(seed: int, outcomes: Counter[str]) -> None:
+    scenario = Scenario(seed)
+    scenario.write(12)
+    with (
+        patch.object(definitions, "SYNC_BUILD_DOCUMENTS_MAX", -1 if seed % 3 == 0 else 100),
+        patch.object(index_backfill, "STEP_VISITED_MAX", 8),
+    ):
+        scenario.define()
+        while scenario.build_step():
+            scenario.write(2)
+            scenario.check(2, outcomes)
+    for _ in range(2):
+        scenario.write(8)
+        scenario.check(15, outcomes)
+    for _ in range(6):
+        scenario.check_pages()
+
+
+@pytest.mark.parametrize(
+    "seeds", [range(12), pytest.param(range(12, 400), marks=pytest.mark.extended)], ids=str
+)
+def test_planned_queries_equal_plain_scans(seeds: range) -> None:
+    outcomes = Counter[str]()
+    for seed in seeds:
+        run_scenario(seed, outcomes)
+    assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
