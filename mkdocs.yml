@@ -84,6 +84,7 @@ nav:
           - how-to/console.md
           - how-to/schema.md
           - how-to/search.md
+          - how-to/query-plans.md
           - how-to/access-control.md
           - how-to/databases.md
           - how-to/limit-tenants.md

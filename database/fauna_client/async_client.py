@@ -155,12 +155,22 @@ class AsyncClient:
         self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
     ) -> Result:
         """Run a query and return its value together with the response metadata."""
+        return await self._run(query, {**(arguments or {}), **named}, explain=False)
+
+    async def explain(
+        self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
+    ) -> Result:
+        """Run a query like `run`, with its plans in `stats["plans"]` and hints in `summary`."""
+        return await self._run(query, {**(arguments or {}), **named}, explain=True)
+
+    async def _run(self, query: str | Template, values: dict[str, Any], *, explain: bool) -> Result:
         http = self._http
         if http is None:
             raise SystemError(CLOSED_MESSAGE)
         call = new_call(
             query,
-            {**(arguments or {}), **named},
+            values,
+            explain=explain,
             nonce=secrets.token_bytes(16),
             clock_offset_us=self._directory.clock_offset_us,
             secret=self._settings.secret,

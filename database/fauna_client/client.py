@@ -146,6 +146,13 @@ class Client:
         """Run a query like `query`, and return its value together with the response metadata."""
         return self._core.run(query, {**(arguments or {}), **named}, self._query_timeout_s)
 
+    def explain(
+        self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
+    ) -> Result:
+        """Run a query like `run`, with its plans in `stats["plans"]` and hints in `summary`."""
+        values = {**(arguments or {}), **named}
+        return self._core.run(query, values, self._query_timeout_s, explain=True)
+
     def pages(
         self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
     ) -> Iterator[Page]:
@@ -239,7 +246,14 @@ class _Core:
             if self._thread.ident is None and not self.closed:
                 self._thread.start()
 
-    def run(self, query: str | Template, arguments: dict[str, Any], timeout_s: float) -> Result:
+    def run(
+        self,
+        query: str | Template,
+        arguments: dict[str, Any],
+        timeout_s: float,
+        *,
+        explain: bool = False,
+    ) -> Result:
         self._start_discovery()
         call = new_call(
             query,
@@ -250,6 +264,7 @@ class _Core:
             last_txn_ts=self.last_txn_ts,
             timeout_s=timeout_s,
             connect_s=self.connect_s,
+            explain=explain,
         )
         with self._in_flight():
             steps = execute_query(call, self.directory, time.monotonic, random.random)

@@ -28,6 +28,7 @@ def new_call(
     last_txn_ts: int,
     timeout_s: float,
     connect_s: float,
+    explain: bool = False,
 ) -> Call:
     """Encode a query. Raises `ValueError` or `TypeError` if it or an argument cannot be encoded."""
     content = {"query": encode_query(query), "arguments": encode_arguments(arguments)}
@@ -38,6 +39,8 @@ def new_call(
         "x-driver": "fauna_client",
         ID_HEADER: new_request_id(nonce, clock_offset_us),
     }
+    if explain:
+        headers["x-explain"] = "true"
     if last_txn_ts:
         headers["x-last-txn-ts"] = str(last_txn_ts)
     return Call(msgspec.json.encode(content), headers, timeout_s, connect_s)

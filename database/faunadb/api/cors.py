@@ -20,7 +20,7 @@ ALLOWED_HEADERS = (
     "x-fauna-driver", "x-fauna-source", "x-fauna-tags", "x-format", "x-last-seen-txn",
     "x-last-txn-ts", "x-linearized", "x-max-contention-retries", "x-max-retries-on-contention",
     "x-query-tags", "x-query-timeout", "x-query-timeout-ms", "x-runtime-environment",
-    "x-runtime-environment-os", "x-nodejs-version", "traceparent", "x-typecheck",
+    "x-runtime-environment-os", "x-nodejs-version", "traceparent", "x-explain", "x-typecheck",
     "x-performance-hints",
 )  # fmt: skip
 ALLOWED_METHODS = "GET, POST, PUT, PATCH, DELETE"

@@ -30,6 +30,7 @@ _REQUEST_ID = re.compile(r"(\d{1,16})-([0-9a-f]{32})", re.ASCII)
 _CACHEABLE_HEADERS = (
     "x-linearized",
     "x-performance-hints",
+    "x-explain",
     "x-format",
     "x-typecheck",
     "x-query-timeout-ms",
@@ -51,6 +52,7 @@ class Options(msgspec.Struct, frozen=True):
     request: RequestId | None = None
     attempt: int = 1
     hints: bool = False
+    explain: bool = False
     max_staleness_ms: int = 0
 
 
@@ -93,6 +95,7 @@ def _parse_cacheable(*values: str | None) -> Options:
         format=_format(headers.get("x-format")),
         typecheck=_boolean(headers, "x-typecheck") if "x-typecheck" in headers else None,
         hints=_boolean(headers, "x-performance-hints"),
+        explain=_boolean(headers, "x-explain"),
         timeout_ms=_timeout_ms(headers),
         attempts_max=_attempts_max(headers),
         tags=_tags(headers.get("x-query-tags", "")),

@@ -39,6 +39,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.typecheck.schema_changes import check_schema_types
+from faunadb.fql.wire.plans import Access, plan_text
 from faunadb.fql.wire.result import IdResult, Result
 from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
 from faunadb.model.schema import SystemCollection
@@ -57,6 +58,8 @@ class Stats(msgspec.Struct, frozen=True):
     steps: int
     bytes_read: int = 0
     bytes_written: int = 0
+    plan: str = ""  # All reads of sets, for the slow-query log. The caller must not see it.
+    accesses: tuple[Access, ...] | None = None  # Those that it may see, if it asked for them.
 
 
 class EvaluationResult(msgspec.Struct, frozen=True):
@@ -74,11 +77,13 @@ def run(
     context: Context,
     budget: Budget,
     variables: Mapping[str, Any] | None = None,
+    *,
+    explain: bool = False,
 ) -> EvaluationResult:
     """Evaluate `program` and store the number of steps used in `budget.spent`.
 
     `arguments` are the values of the template's placeholders, and `variables` are the request's
-    named arguments.
+    named arguments. `explain` adds the plans to the statistics, and turns on hints.
 
     Raises `QueryError`, with the lines logged so far in its `log` attribute. Raises
     `InvalidRequest` if a variable refers to a module or definition that does not exist, and
@@ -89,7 +94,9 @@ def run(
     rt.is_on_loop = budget.check_time is not None
     if program.read_only:
         rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"
-    if context.hints:
+    if explain:
+        rt.explained = {}
+    if context.hints or explain:
         rt.hints = Hints()
     try:
         frame = _placeholder_values(rt, program, arguments)
@@ -123,10 +130,14 @@ def reported_stats(rt: Runtime, steps: int) -> Stats:
     The true cost includes the documents that were skipped as unreadable, and the work of predicates
     and of functions with a role. With a range query it would reveal hidden values.
     """
+    plan = plan_text(rt.plan) if rt.plan else ""
+    accesses = None if rt.explained is None else tuple(rt.explained.values())
     if not rt.exact_stats:
-        return Stats(1, rt.own_reads, rt.own_writes, steps)
+        return Stats(1, rt.own_reads, rt.own_writes, steps, 0, 0, plan, accesses)
     compute_ops, view = 1 + steps // STEPS_PER_COMPUTE_OP, rt.view
-    return Stats(compute_ops, rt.reads, rt.writes, steps, view.bytes_read, view.bytes_written)
+    return Stats(
+        compute_ops, rt.reads, rt.writes, steps, view.bytes_read, view.bytes_written, plan, accesses
+    )
 
 
 def _log_lines(rt: Runtime) -> tuple[LogLine, ...]:

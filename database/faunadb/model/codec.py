@@ -170,6 +170,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `static_type` is the type of the query, or "" if it was not type checked.
     - `password_checks` are for throttling. They are neither stored nor sent to the client.
     - `denial` is for the audit log, and is not sent to the client.
+    - `plan` is for the slow-query log. It is neither stored nor sent to the client.
     """
 
     http_status: int
@@ -181,6 +182,7 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     static_type: str = ""
     password_checks: tuple[PasswordCheck, ...] = ()
     denial: Denial | None = None
+    plan: str = ""
 
 
 class RequestId(msgspec.Struct, frozen=True, array_like=True, order=True):

@@ -120,6 +120,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     export: ExportRequest | None = None  # set for an export request, whose `body` is empty
     is_import: bool = False  # `body` is that of a request to `/import/1`
     build: BuildStep | None = None  # set only by the leader, for a step of an index build
+    explain: bool = False  # include the plans in the statistics, and hints in the summary
     is_bulk: bool = False  # `body` is that of a request to `/bulk/1`
 
 

@@ -196,3 +196,21 @@ def test_client_discovers_members_and_fails_over_with_https() -> None:
             assert 3 == client.get_node_count()
             first.kill()
             assert 2 == client.query("1 + 1")
+
+
+def test_explain_returns_plans_and_hints(dev):
+    text = "Plan.where(.a == x).count() + Plan.where(.b == x).count()"
+
+    async def explain():
+        async with AsyncClient(dev.url) as client:
+            return await client.explain(text, x="a")
+
+    with Client(dev.url) as client:
+        indexes = {"byA": {"terms": [{"field": "a"}]}}
+        client.query("Collection.create({ name: 'Plan', indexes: indexes })", indexes=indexes)
+        client.query("Plan.create({ a: 'a' }); Plan.create({ a: 'b' })")
+        results = client.explain(text, x="a"), asyncio.run(explain())
+    for result in results:
+        found = [(one["operation"], one["documents"]) for one in result.stats["plans"]]
+        assert [("index", 1), ("scan", 2)] == found
+        assert "index byB { terms [.b] }" in result.summary

@@ -54,3 +54,14 @@ def test_forwarded_query_is_logged_once_and_without_values():
             r"^faunadb_slow_queries_total (.*)", follower.admin("/metrics").body, re.MULTILINE
         )
         assert float(count[1]) == len(entries(follower))
+
+
+def test_entry_names_the_plan():
+    with cluster(1, arguments=["--slow-query-ms=1", "--log-format=json"]) as members:
+        [member] = members.members
+        member.query('Collection.create({name: "T"})')
+        member.query("T.all().count() + Set.sequence(0, 20000).fold(0, (a, b) => a + b)")
+        [plan] = wait_until(
+            lambda: [entry["plan"] for entry in entries(member) if "plan" in entry], "it is logged"
+        )
+        assert plan.endswith("scan T")

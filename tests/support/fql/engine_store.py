@@ -43,11 +43,13 @@ class EngineStore:
         commit: bool = True,
         form: str = "simple",
         typecheck: bool = False,
+        hints: bool = True,
+        explain: bool = False,
         **arguments: Any,
     ) -> dict[str, Any]:
         """Return the status, data or error, summary and statistics of a query."""
         body = json.dumps({"query": text, "arguments": arguments}).encode()
-        query = Query(body, form, caller_of(who), hints=True, typecheck=typecheck)
+        query = Query(body, form, caller_of(who), hints=hints, typecheck=typecheck, explain=explain)
         return self._execute(query, commit=commit)
 
     def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:

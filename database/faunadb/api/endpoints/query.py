@@ -68,6 +68,7 @@ class QueryEndpoint:
             request=scope_request_id(caller, options.request),
             attempt=options.attempt,
             hints=options.hints,
+            explain=options.explain,
             typecheck_unspecified=options.typecheck is None,
             source=source,
             max_staleness_ms=options.max_staleness_ms,

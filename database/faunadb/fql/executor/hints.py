@@ -2,6 +2,7 @@
 
     full_set_read               A method reads an entire set from the database.
     collection_scan             A collection is searched without an index.
+    missing_index               The planner could avoid a scan or a sort with another index.
     non_covered_document_read   A document, or a field that the index does not cover, is read.
 
 Each hint is reported once per source location, after the query's log lines. `Runtime.hints` is None
@@ -10,6 +11,7 @@ if the client did not request hints, and within predicates, so they then cost no
 Note: several indexes may return the same document. A field is covered if any of them contains it.
 """
 
+from collections.abc import Container
 from dataclasses import replace
 from itertools import islice
 from typing import Any
@@ -34,7 +36,7 @@ COLLECTIONS = frozenset(
 SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hint.
 _EXAMINED_PARTS_MAX = 64
 REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
-DOCS_URL = "https://docs.fauna.com/performance_hint/"
+MANUAL = "docs/how-to/query-plans.md#"
 
 
 class IndexCallSite(msgspec.Struct, frozen=True):
@@ -47,12 +49,14 @@ class IndexCallSite(msgspec.Struct, frozen=True):
 class Hints:
     """The hints of one query, in the order in which they occurred."""
 
-    __slots__ = ("_hints", "_returned", "_sources")
+    __slots__ = ("_hints", "_of_calls", "_returned", "_sources", "_suggested")
 
     def __init__(self) -> None:
         self._hints: dict[tuple[str, Site], None] = {}
+        self._of_calls: dict[tuple[str, Site], tuple[str, Site]] = {}  # By method name and site.
         self._sources: dict[tuple[int, int | str], list[IndexSet]] = {}
         self._returned: dict[int, tuple[Doc, IndexSet]] = {}  # Keyed by `id(doc)`.
+        self._suggested: SetValue | None = None  # The set of the last `missing_index` hint.
 
     def lines(self) -> tuple[LogLine, ...]:
         """Return the hints as lines for the response's `summary`."""
@@ -65,12 +69,29 @@ class Hints:
         """Record a call of one of the `HINTED_METHODS` on `this`."""
         if isinstance(this, SetValue):
             if name in FULL_READ_METHODS and _reads_database(this):
-                self._add("full_set_read", f"Using {name}() causes the full set to be read.", site)
+                text = f"Using {name}() causes the full set to be read."
+                self._of_calls[name, site] = self._add("full_set_read", text, site)
         elif name in SCAN_METHODS and (
             type(this) is Collection or (type(this) is Module and this.name in COLLECTIONS)
         ):
             text = f"Using {name}() on collection {this.name} can cause a read of every document."
-            self._add("collection_scan", text, site)
+            self._of_calls[name, site] = self._add("collection_scan", text, site)
+
+    def on_index_chosen(self, rt: Runtime, names: Container[str], site: Site | None) -> None:
+        """Withdraw the hints for the call of one of the methods `names` that contains `site`."""
+        if site is not None:
+            rt.charge(len(self._of_calls) >> 3)
+            source, (start, end) = site
+            for name, (called_in, span) in self._of_calls:
+                if name in names and called_in == source and span[0] <= start and end <= span[1]:
+                    self._hints.pop(self._of_calls[name, (called_in, span)], None)
+
+    def on_missing_index(self, source: SetValue, coll: str, definition: str, site: Site) -> None:
+        """Suggest an index for `source`, unless its sort has already suggested a better one."""
+        if source is not self._suggested:
+            self._suggested = source
+            text = f"This read can use an index if collection {coll} has `{definition}`."
+            self._add("missing_index", text, site)
 
     def with_call_site(self, this: Any, value: Any, site: Site) -> Any:
         """Return a method's result. If it is an index set, attach the call that created it."""
@@ -109,8 +130,10 @@ class Hints:
             text = f"Full documents returned from {origin.collection}.{found[1].index}."
             self._add("non_covered_document_read", text, origin.site)
 
-    def _add(self, code: str, text: str, site: Site) -> None:
-        self._hints[f"{code} - {text} See {DOCS_URL}{code}.", site] = None
+    def _add(self, code: str, text: str, site: Site) -> tuple[str, Site]:
+        hint = f"{code} - {text} See {MANUAL}{code} in the manual.", site
+        self._hints[hint] = None
+        return hint
 
 
 def _reads_database(set_value: SetValue) -> bool:

@@ -21,7 +21,7 @@ from typing import Any
 
 from faunadb.fql.runtime.authorization import counts_reads, may_read_all
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS, OverBudget
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.state import FREE_READ_BYTES, NOT_SCANNED, READ, Context, Doc, Runtime
 from faunadb.fql.runtime.view import Document, DocumentRows
@@ -41,6 +41,23 @@ _IN_DOCUMENT, _NOT_STORED = -1, -2  # The slots of names that are not in `Doc.va
 def is_unrestricted(rt: Runtime, reader: Context, coll: int, at: int | None) -> bool:
     """Return whether the scans of this module apply."""
     return coll >= USER_COLLECTION_MIN and rt.run_as(reader, may_read_all, rt, coll, at)
+
+
+def authorized_entries(
+    rt: Runtime,
+    rows: Iterable[tuple[int, list[Any]]],
+    coll: int,
+    doc_at: int | None,
+    reader: Context,
+    at: int | None,
+) -> Iterator[tuple[Doc, list[Any]]]:
+    """Read the document of each index entry at `at`, and yield those that `reader` may read."""
+    for doc_id, values in rows:
+        rt.charge(READ_STEPS)
+        doc = Doc(coll, doc_id, doc_at, author=reader)
+        # The entry belongs to the version at `at`, so that version decides.
+        if rt.run_as(reader, read_at, rt, doc, at) is not None:
+            yield doc, [values, doc_id]
 
 
 def count_rows(rt: Runtime, reader: Context, blocks: Iterator[int], row_steps: int) -> int:

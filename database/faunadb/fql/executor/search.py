@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from types import NoneType
 from typing import Any
 
-from faunadb.fql.executor.scans import IndexScan, is_unrestricted
-from faunadb.fql.executor.sets import Elements, ReverseSet, authorized_entries, read_time
+from faunadb.fql.executor.scans import IndexScan, authorized_entries, is_unrestricted
+from faunadb.fql.executor.sets import Elements, ReverseSet, read_time
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import invalid_argument, invalid_cursor
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Context, Runtime, SetValue
@@ -54,8 +54,10 @@ class SearchSet(SetValue):
         )  # fmt: skip
         rows = ((doc_id, [rank]) for rank, doc_id in matches)
         if is_unrestricted(rt, reader, self.coll, at):
-            return IndexScan(rt, reader, self.coll, at, definition, ()).elements(rt, rows, self.at)
-        return authorized_entries(rt, rows, self.coll, self.at, reader, at)
+            found = IndexScan(rt, reader, self.coll, at, definition, ()).elements(rt, rows, self.at)
+        else:
+            found = authorized_entries(rt, rows, self.coll, self.at, reader, at)
+        return rt.report("text search", self, definition, found)
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
         coll = rt.schema.collections.get(self.coll)

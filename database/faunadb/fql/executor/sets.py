@@ -21,7 +21,7 @@ Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for
 the inner sets of `flatMap`.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -40,6 +40,7 @@ from faunadb.fql.executor.scans import (
     INDEX_ROW_STEPS,
     CollectionScan,
     IndexScan,
+    authorized_entries,
     count_rows,
     is_unrestricted,
 )
@@ -55,12 +56,12 @@ from faunadb.fql.executor.sorting import (
     rows_after,
 )
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
-from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, READ_STEPS, ROW_STEPS
+from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, ROW_STEPS
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.documents import document_value, read_at
+from faunadb.fql.runtime.documents import document_value
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
-from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Doc, Runtime, SetValue
+from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Runtime, SetValue
 from faunadb.fql.runtime.view import DocumentRows, IndexRows
 from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
 
@@ -94,8 +95,11 @@ class AllSet(SetValue):
             return iter(())
         rows, reader, at = opened
         if is_unrestricted(rt, reader, self.coll, at):
-            return CollectionScan(rt, reader, self.coll, at, rows).elements(rt, self.at)
-        return self._authorized(rt, rows, reader, at)
+            found = CollectionScan(rt, reader, self.coll, at, rows).elements(rt, self.at)
+        else:
+            found = self._authorized(rt, rows, reader, at)
+        is_whole = self.lower is None and self.upper is None
+        return rt.report("scan" if is_whole else "id range", self, None, found)
 
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
         fields = fields_of(rt, self.coll, stages) if self.coll >= USER_COLLECTION_MIN else None
@@ -104,6 +108,7 @@ class AllSet(SetValue):
         rows, reader, at = opened
         if not is_unrestricted(rt, reader, self.coll, at) or (blocks := rows.blocks()) is None:
             return None
+        rt.report("block scan", self)
         scan = CollectionScan(rt, reader, self.coll, at, rows)
         return BlockScan(scan, blocks, stages, fields=fields, doc_at=self.at, after=after)
 
@@ -114,7 +119,8 @@ class AllSet(SetValue):
         if opened is None:
             return 0
         rows, reader, at = opened
-        if is_unrestricted(rt, reader, self.coll, at):
+        if rt.explained is None and is_unrestricted(rt, reader, self.coll, at):
+            rt.report("scan", self)
             return count_rows(rt, reader, rows.counts(), ROW_STEPS)
         return SetValue.count(self, rt)
 
@@ -179,11 +185,13 @@ class IndexSet(SetValue):
             found = scan.elements(rt, rows, self.at)
         else:
             found = authorized_entries(rt, rows, self.coll, self.at, reader, at)
+        found = rt.report("index", self, definition, found)
         return found if rt.hints is None else self._with_hints(rt, found, reader)
 
     def count(self, rt: Runtime) -> int:
-        _, rows, reader, at = self._open(rt, None)
+        definition, rows, reader, at = self._open(rt, None)
         if rt.hints is None and is_unrestricted(rt, reader, self.coll, at):
+            rt.report("index", self, definition)
             return count_rows(rt, reader, rows.counts(), INDEX_ROW_STEPS)
         return SetValue.count(self, rt)
 
@@ -225,23 +233,6 @@ class IndexSet(SetValue):
 
     def reverse(self) -> SetValue:
         return replace(self, backward=True)
-
-
-def authorized_entries(
-    rt: Runtime,
-    rows: Iterable[tuple[int, list[Any]]],
-    coll: int,
-    doc_at: int | None,
-    reader: Context,
-    at: int | None,
-) -> Elements:
-    """Read the document of each index entry at `at`, and yield those that `reader` may read."""
-    for doc_id, values in rows:
-        rt.charge(READ_STEPS)
-        doc = Doc(coll, doc_id, doc_at, author=reader)
-        # The entry belongs to the version at `at`, so that version decides.
-        if rt.run_as(reader, read_at, rt, doc, at) is not None:
-            yield doc, [values, doc_id]
 
 
 @dataclass(frozen=True, slots=True)
@@ -539,6 +530,7 @@ class OrderSet(SetValue):
         is_finished, after = yield from rt.planner.sorted(rt, self, after)
         if is_finished:
             return
+        rt.report("sort")
         orderings, left = self.orderings or BY_VALUE, self.needed
         cutoff = Cutoff(orderings)
 

@@ -6,6 +6,7 @@
     choice       the best index for those values and an order (pure)
     reading      index lookups that yield documents in the order of a scan
     merging      index lookups that yield documents in the order of a sort
+    advice       the index that a hint suggests (pure)
     planner      the entry point, which the sets call each time they are read
 
 Invariants: a plan is never stored. A planned set yields the elements and the positions of the plain

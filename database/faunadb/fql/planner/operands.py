@@ -28,6 +28,7 @@ from faunadb.fql.syntax.simple import (
     Opaque,
     Operation,
     Term,
+    placeholder_name,
 )
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.schema import Path
@@ -84,7 +85,7 @@ def _evaluate(rt: Runtime, function: Lambda, term: Term) -> Any:
             callee = resolve_callee(rt, _evaluate(rt, function, receiver), name)
             return call_value(rt, callee, [_evaluate(rt, function, one) for one in arguments])
         case Opaque(node):
-            text = f"() => ({unparse(node)})"
+            text = f"() => ({unparse(node, placeholder_name)})"
             rt.charge(len(text) >> 2)
             code = rt.compiler.closure(text, function.code.captures, "*operand*")
             return rt.call(Lambda(code, function.captured), ())

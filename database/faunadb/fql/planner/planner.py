@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from faunadb.fql.executor.hints import SCAN_METHODS
 from faunadb.fql.executor.sets import (
     AllSet,
     ConcatSet,
@@ -17,6 +18,7 @@ from faunadb.fql.executor.sets import (
     WhereSet,
     read_time,
 )
+from faunadb.fql.planner.advice import missing_index
 from faunadb.fql.planner.choice import (
     LOOKUPS_MAX,
     Between,
@@ -82,6 +84,10 @@ class IndexPlanner(Planner):
         if parts is None:
             del rt.log[logged:]  # The sort calls the functions of `flatMap` again.
             return False, after
+        if rt.hints is not None:
+            rt.hints.on_index_chosen(rt, ("order",), source.orderings[0][0].code.site)
+        if sum(len(part.streams) for part in parts) > 1:
+            rt.report("merge")
         return (yield from Merge(rt, order).elements(parts, after))
 
 
@@ -183,10 +189,13 @@ class _Selection:
             return None
         constraints = self._constraints()
         if self._id is not None:
+            self._on_index_chosen()
             return self._filtered(replace(scan, lower=self._id, upper=self._id))
         plan = choose(self._indexes(), constraints) if constraints else None
         if plan is None:
+            self._suggest(constraints, (), self._filters[0].function)
             return None
+        self._on_index_chosen()
         is_unordered = is_unordered and not may_repeat(plan)
         found = Candidates(scan, plan, is_unordered)
         if self._is_complete and plan.is_exact and (plan.is_in_id_order or is_unordered):
@@ -226,9 +235,14 @@ class _Selection:
             return [Stream(source, 0, 1 if is_same else -1, is_same, by_id=False)]
         if base.lower is not None or base.upper is not None:
             return None
-        plan = choose(self._indexes(), self._constraints(), order)
-        if plan is None or plan.backward is None or self._id is not None:
+        constraints = self._constraints()
+        plan = choose(self._indexes(), constraints, order)
+        if self._id is not None or (plan is not None and plan.index.unique):
             return None
+        if plan is None or plan.backward is None:
+            self._suggest(constraints, order, ordered.orderings[0][0])
+            return None
+        self._on_index_chosen()
         column = len(plan.prefix)
         in_order = plan.backward == base.backward and column + len(order) == len(plan.index.values)
         is_exact, sign = self._is_complete and plan.is_exact, -1 if base.backward else 1
@@ -239,6 +253,27 @@ class _Selection:
             Stream(part if is_exact else self._filtered(part), column, sign, in_order, by_id=True)
             for part in parts
         ]
+
+    def _on_index_chosen(self) -> None:
+        if self._rt.hints is not None and self._filters:
+            function = self._filters[0].function
+            site = function.code.site if type(function) is Lambda else None
+            self._rt.hints.on_index_chosen(self._rt, SCAN_METHODS, site)
+
+    def _suggest(
+        self, constraints: Sequence[Constraint], order: Sequence[IndexValue], function: Any
+    ) -> None:
+        """Add a hint with the index that is missing, at the call that received `function`."""
+        rt = self._rt
+        if rt.hints is None or type(function) is not Lambda or function.code.site is None:
+            return
+        functions = [function, *(one.function for one in self._filters)]
+        if all(rt.may_explain(getattr(one, "author", None)) for one in functions):
+            definition = missing_index(self._coll.indexes, constraints, order)
+            if definition is not None:
+                rt.hints.on_missing_index(
+                    self.base, self._coll.name, definition, function.code.site
+                )
 
     def _filtered(self, source: SetValue) -> SetValue:
         for one in self._filters:
@@ -293,8 +328,8 @@ class _Selection:
         for condition in conditions.items:
             is_id = condition.path.names == ("id",) and condition.relation == "equals"
             values = None
-            is_indexed = condition.path.names in self._coll.indexed_paths
-            if is_id or (is_indexed and self._fields.is_stored(condition.path)):
+            is_useful = condition.path.names in self._coll.indexed_paths or rt.hints is not None
+            if is_id or (is_useful and self._fields.is_stored(condition.path)):
                 values = rt.run_as(self._reader, operand_values, rt, function, condition, source.at)
             if values is None or (self._is_written and Time in map(type, values[:LOOKUPS_MAX])):
                 yield None

@@ -50,7 +50,8 @@ class Candidates(SetValue):
             streams = [_with_ids(part.elements(rt, resume)) for part in parts]
             if len(streams) == 1:
                 return streams[0]
-            return without_repeats(heapq.merge(*streams, key=_second, reverse=backward))
+            merged = iter(heapq.merge(*streams, key=_second, reverse=backward))
+            return _without_repeats(merged) if may_repeat(plan) else merged
         entries = _with_ids(chain.from_iterable(part.elements(rt, None) for part in parts))
         return entries if self.is_unordered else self._in_id_order(rt, entries, after)
 
@@ -99,6 +100,6 @@ def _with_ids(elements: Elements) -> Elements:
     return ((doc, doc.id) for doc, _ in elements)
 
 
-def without_repeats(elements: Iterable[tuple[Any, Any]]) -> Elements:
+def _without_repeats(elements: Iterable[tuple[Any, Any]]) -> Elements:
     """Drop each element that has the same position as the one before it."""
     return (next(same) for _, same in groupby(elements, _second))

@@ -29,8 +29,15 @@ from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import Term
+from faunadb.fql.wire.plans import Access, index_name
 from faunadb.model.codec import PasswordCheck
-from faunadb.model.schema import CollectionDefinition, FunctionDefinition, Schema, SystemCollection
+from faunadb.model.schema import (
+    CollectionDefinition,
+    FunctionDefinition,
+    IndexDefinition,
+    Schema,
+    SystemCollection,
+)
 from faunadb.model.values import Ref
 
 # Effects, from weakest to strongest. An observation reads the clock or generates an ID.
@@ -43,6 +50,7 @@ FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a d
 # The built-in roles that can read every user document and its history.
 SERVER_ROLES = frozenset({"admin", "server", "server-readonly"})
 _RENEWED_CLAIMS = dict.fromkeys(("iat", "nbf", "exp", "jti"))
+_NO_ELEMENTS: Iterator[Any] = iter(())
 T = TypeVar("T")
 
 
@@ -493,6 +501,10 @@ class Runtime:
     # The cache of `authorization`.
     grants: dict[tuple[tuple[str, ...], str, int], Any] = field(default_factory=dict)
     hints: Any = None  # A `hints.Hints` if the caller requested performance hints.
+    # The (operation, collection, index) of every read of a set, and those that the caller may see.
+    # The latter is None unless the caller asked for them.
+    plan: dict[tuple[str, str, str], None] = field(default_factory=dict)
+    explained: dict[tuple[str, str, str], Access] | None = None
     log: list["LogLine"] = field(default_factory=list)
     # For each site that produced null, its receiver, such as an empty array or a missing document.
     # The `!` operator uses it to explain the null.
@@ -557,6 +569,33 @@ class Runtime:
             return function(*args)
         finally:
             self.context = saved
+
+    def may_explain(self, author: Context | None) -> bool:
+        """Return whether hints and plans may describe the current use of a value of `author`."""
+        has_role = self.context.function_role or (author is not None and author.function_role)
+        return self.hints is not None and (self.caller.role == "admin" or not has_role)
+
+    def report(
+        self,
+        operation: str,
+        source: Any = None,
+        index: IndexDefinition | None = None,
+        elements: Iterator[T] = _NO_ELEMENTS,
+    ) -> Iterator[T]:
+        """Add a read of `source`, a set with `coll` and `author`, to the plan of the query.
+
+        Return `elements`, its readable documents, which are counted if the caller asked for that.
+        """
+        coll = None if source is None else self.schema.collections.get(source.coll)
+        if coll is None and source is not None:
+            return elements  # A system collection.
+        key = operation, "" if coll is None else coll.name, index_name(index)
+        self.plan[key] = None
+        if self.explained is None or not self.may_explain(source and source.author):
+            return elements
+        access = self.explained.setdefault(key, Access(*key, documents=0 if coll else None))
+        access.times += 1
+        return access.counting(elements)
 
     def on_admin_data(self) -> None:
         """Record that the query's cost may depend on documents that only admins can read."""

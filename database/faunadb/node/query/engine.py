@@ -52,7 +52,11 @@ from faunadb.node.query.program_cache import (
     TypeCheckResult,
     is_large,
 )
-from faunadb.node.query.responses import Stats, error_response, unauthorized_response
+from faunadb.node.query.responses import (
+    error_response,
+    response_stats,
+    unauthorized_response,
+)
 from faunadb.node.requests import Access, NotReadOnly, Query, access_of
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
@@ -377,17 +381,15 @@ class QueryEngine:
                 context,
                 budget,
                 prepared.arguments,
+                explain=query.explain,
             )
             data = encode_result(outcome.result, prepared.format, budget.check_text)
         except QueryError as error:
             summary_text = summarize_error(
                 error, text, schema, include_stored=sees_functions, check_time=budget.check_time
             )
-            cost, stats = error.stats, None
-            if cost is not None:
-                stats = Stats(
-                    cost.compute_ops, cost.read_ops, 0, storage_bytes_read=cost.bytes_read
-                )
+            cost = error.stats
+            stats = None if cost is None else response_stats(cost, has_failed=True)
             response = error_response(
                 error,
                 summary_text,
@@ -396,21 +398,24 @@ class QueryEngine:
                 stats,
                 check_text=budget.check_text,
             )
+            if cost is not None and cost.plan:
+                response = msgspec.structs.replace(response, plan=cost.plan)
             return with_denial(response, query, view, error.denied)
         summary_text = summarize_log(
             outcome.log, text, schema, include_stored=sees_functions, check_time=budget.check_time
         )
-        stats = Stats(
-            outcome.stats.compute_ops,
-            outcome.stats.read_ops,
-            outcome.stats.write_ops,
-            storage_bytes_read=outcome.stats.bytes_read,
-            storage_bytes_write=outcome.stats.bytes_written,
-        )
+        stats = response_stats(outcome.stats, has_failed=False)
         if warnings := verdict.warnings:
             summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
         return QueryResponse(
-            200, data, summary_text, 0, schema.version, _json(stats), verdict.static_type
+            200,
+            data,
+            summary_text,
+            0,
+            schema.version,
+            _json(stats),
+            verdict.static_type,
+            plan=outcome.stats.plan,
         )
 
 

@@ -3,6 +3,8 @@
 import msgspec
 
 from faunadb.errors import QueryError, Unauthorized
+from faunadb.fql import evaluate
+from faunadb.fql.wire.plans import Access
 from faunadb.fql.wire.tagged import CheckText, Format, encode_error, fill_transaction_time
 from faunadb.model.codec import QueryResponse
 
@@ -24,6 +26,19 @@ class Stats(msgspec.Struct):
     storage_bytes_read: int = 0
     storage_bytes_write: int = 0
     rate_limits_hit: tuple[str, ...] = ()
+    plans: tuple[Access, ...] | msgspec.UnsetType = msgspec.UNSET  # Only with `x-explain`.
+
+
+def response_stats(cost: evaluate.Stats, *, has_failed: bool) -> Stats:
+    """Return the statistics of an evaluation. One that has failed wrote nothing."""
+    return Stats(
+        cost.compute_ops,
+        cost.read_ops,
+        0 if has_failed else cost.write_ops,
+        storage_bytes_read=cost.bytes_read,
+        storage_bytes_write=0 if has_failed else cost.bytes_written,
+        plans=msgspec.UNSET if cost.accesses is None else cost.accesses,
+    )
 
 
 def error_response(

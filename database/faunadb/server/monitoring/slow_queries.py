@@ -78,6 +78,7 @@ class SlowQueryLog:
             "tags": query.tags or None,
             "traceparent": query.traceparent if is_valid_traceparent(query.traceparent) else None,
             **{name: stats.get(name) for name in _STATISTICS},
+            "plan": (outcome.plan or None) if isinstance(outcome, QueryResponse) else None,
             "request_bytes": len(query.body),
             "suppressed": suppressed or None,
             "query": query_shape(query.body),

@@ -71,8 +71,10 @@ def response_to_store(
     because the summary and the static type quote the query, which may contain a password. A
     response to a write of a key or token is never stored, because it may reveal the secret.
     """
-    if response.summary or response.static_type or response.password_checks:
-        response = msgspec.structs.replace(response, summary="", static_type="", password_checks=())
+    if response.summary or response.static_type or response.password_checks or response.plan:
+        response = msgspec.structs.replace(
+            response, summary="", static_type="", password_checks=(), plan=""
+        )
     size = len(response.data) + len(response.stats)
     if size + _RESPONSE_OVERHEAD_BYTES <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
         return response, b""

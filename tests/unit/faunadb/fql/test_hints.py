@@ -12,7 +12,7 @@ from faunadb.fql.runtime.state import Context, LogLine
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from support.fql.memory_view import MemoryDatabase
 
-LINK = "https://docs.fauna.com/performance_hint/"
+LINK = "docs/how-to/query-plans.md#"
 SETUP = (
     """Collection.create({ name: "Book", alias: "Tome",
          computed_fields: { long: { body: "b => b.pages > 500" } },
@@ -27,19 +27,22 @@ SETUP = (
 
 def full_set_read(name: str) -> str:
     return (
-        f"full_set_read - Using {name}() causes the full set to be read. See {LINK}full_set_read."
+        f"full_set_read - Using {name}() causes the full set to be read."
+        f" See {LINK}full_set_read in the manual."
     )
 
 
 def collection_scan(name: str, coll: str = "Book") -> str:
     return (
         f"collection_scan - Using {name}() on collection {coll} can cause a read of every document."
-        f" See {LINK}collection_scan."
+        f" See {LINK}collection_scan in the manual."
     )
 
 
 def uncovered(detail: str) -> str:
-    return f"non_covered_document_read - {detail} See {LINK}non_covered_document_read."
+    return (
+        f"non_covered_document_read - {detail} See {LINK}non_covered_document_read in the manual."
+    )
 
 
 def uncovered_field(name: str, index: str = "Book.byAuthor") -> str:
@@ -72,9 +75,10 @@ def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine
         ("Book.all().take(100).count()", [(full_set_read("count"), "()")]),
         ("[1, 2].toSet().concat(Set.single(3)).count()", []),
         ("[1, 2].toSet().concat(Book.all().map(.id)).count()", [(full_set_read("count"), "()")]),
-        ("Book.where(.year == 1990).map(.id)", [(collection_scan("where"), "(.year == 1990)")]),
-        ("Tome.firstWhere(.year == 1990)!.id",
-         [(collection_scan("firstWhere", "Tome"), "(.year == 1990)")]),
+        ("Book.where(.year == 1990).map(.id)", []),
+        ("Book.where(.year != 1990).map(.id)", [(collection_scan("where"), "(.year != 1990)")]),
+        ("Tome.firstWhere(.year != 1990)!.id",
+         [(collection_scan("firstWhere", "Tome"), "(.year != 1990)")]),
         ('Key.where(.role == "admin").isEmpty()',
          [(collection_scan("where", "Key"), '(.role == "admin")')]),
         ("Book.all().where(.year == 1990).map(.id)", []),

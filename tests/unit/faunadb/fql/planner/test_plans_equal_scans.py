@@ -174,7 +174,8 @@ class Scenario:
 
     def both(self, text: str, who: str) -> tuple[dict[str, Any], dict[str, Any]]:
         """Return the responses of the planner and of plain scans, at the same time."""
-        planned = self.store.query(text, who, commit=False)
+        explain = self.rng.random() < 0.3  # It turns off the block scans and counts.
+        planned = self.store.query(text, who, commit=False, hints=False, explain=explain)
         self.store.now_us -= 1_000_000
         with patch.object(evaluate, "IndexPlanner", Planner):
             return planned, self.store.query(text, who, commit=False)

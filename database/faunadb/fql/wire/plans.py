@@ -1,0 +1,42 @@
+"""The record of how a query reads its sets, for `x-explain` and the slow-query log.
+
+A set that reads the database reports itself with `Runtime.report`. Reads of the same kind on the
+same collection and index share one entry, so the record is no larger than the schema.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from faunadb.model.schema import IndexDefinition
+
+NAMES_MAX = 8  # The reads that the slow-query log names.
+
+
+class Access(msgspec.Struct, omit_defaults=True):
+    """One entry of `stats.plans`: an operation, how often it began, and its documents."""
+
+    operation: str
+    collection: str = ""
+    index: str = ""
+    times: int = 0
+    documents: int | None = None
+
+    def counting(self, elements: Iterator[Any]) -> Iterator[Any]:
+        for element in elements:
+            self.documents = (self.documents or 0) + 1
+            yield element
+
+
+def index_name(index: IndexDefinition | None) -> str:
+    """Return the name of an index, a description of a unique constraint, or "" for None."""
+    if index is None or index.name:
+        return "" if index is None else index.name
+    return f"unique [{', '.join('.' + '.'.join(map(str, path.parts)) for path in index.terms)}]"
+
+
+def plan_text(reads: dict[tuple[str, str, str], None]) -> str:
+    """Format (operation, collection, index) triples like "index Book.byYear, sort"."""
+    names = [f"{how} {coll}.{index}".rstrip(". ") for how, coll, index in reads]
+    return ", ".join(names[:NAMES_MAX] + ["..."] * (len(names) > NAMES_MAX))

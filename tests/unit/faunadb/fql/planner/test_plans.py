@@ -1,0 +1,129 @@
+"""The plans that queries get, and their reports in statistics, hints and the slow-query log."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.node.requests import Query
+from support.fql.engine_store import EngineStore, caller_of
+
+CASES = yaml.safe_load(Path(__file__).with_name("cases.yaml").read_text())
+PAGE = Path(__file__).parents[5] / "docs/how-to/query-plans.md"
+SCHEMA = """
+collection T {
+  o: { x: Any }?
+  *: Any
+  compute computed = (d => d.a)
+  unique [.u]
+  index byA { terms [.a] }
+  index byAB { terms [.a, .b] }
+  index byBN { terms [.b]; values [.n] }
+  index byN { values [.n] }
+  index byX { terms [.o.x] }
+  index byLoose { terms [.loose.x] }
+  index byList { terms [mva(.list)] }
+  index byComputed { terms [.computed] }
+}
+@role(server) function hidden() { T.where(.secret == 1).count() + T.byN().count() }
+role Even {
+  privileges T { read { predicate (d => T.byX(1).isEmpty() && d.n % 2 == 0) } }
+  privileges hidden { call }
+}
+"""
+
+
+def store_with(schema: str) -> EngineStore:
+    store = EngineStore()
+    response = store.schema(SchemaRequest("update", (("main.fsl", schema),)))
+    assert response["status"] == 200, response
+    return store
+
+
+@pytest.fixture(name="store", scope="module")
+def _store() -> EngineStore:
+    store = store_with(SCHEMA)
+    store.data(
+        "Set.sequence(0, 200).forEach(n =>"
+        " T.create({ id: n, n: n, a: if (n < 10) 'x' else 'y', b: 'x', list: [] }))"
+    )
+    return store
+
+
+def plan_of(store: EngineStore, query: Any) -> str:
+    body = json.dumps({"query": query, "arguments": {"argument": "X"}}).encode()
+    response = store.respond(Query(body, caller=caller_of("admin"), hints=True), commit=False)
+    assert response.http_status == 200, response
+    return response.plan
+
+
+def plans(store: EngineStore, text: str, who: str = "admin") -> Any:
+    return store.query(text, who, explain=True)["stats"]["plans"]
+
+
+@pytest.mark.parametrize(("text", "plan"), [case for cases in CASES.values() for case in cases])
+def test_case(store: EngineStore, text: str, plan: str) -> None:
+    assert plan == plan_of(store, text)
+
+
+def test_template_values_are_operands(store: EngineStore) -> None:
+    template = {"fql": ["T.where(.a == T.byId(", {"value": "1"}, "))"]}
+    assert "index T.byA" == plan_of(store, template)
+
+
+def test_examples_of_the_guide_have_the_plans_that_it_shows() -> None:
+    page = PAGE.read_text()
+    store = store_with(re.findall(r"```text\n(.*?)```", page, re.DOTALL)[0])
+    examples = re.findall(r"^\| `(Ticket.*)` \| `(.*)` \|$", page, re.MULTILINE)
+    assert examples
+    assert examples == [(text, plan_of(store, text)) for text, _ in examples]
+
+
+def test_ordered_page_reads_only_its_documents(store: EngineStore) -> None:
+    [plan] = plans(store, "T.where(.b == 'x' && .n > 50).order(.n).take(5).toArray()")
+    assert ("byBN", 6) == (plan["index"], plan["documents"])  # The bound itself is read too.
+
+
+def test_later_page_of_an_order_does_not_read_the_earlier_ones(store: EngineStore) -> None:
+    after = store.data("T.all().order(.n).paginate(150).after")
+    [plan] = plans(store, f"Set.paginate('{after}', 5)")
+    assert plan["documents"] <= 7
+
+
+def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
+    assert "plans" not in store.query("T.all()")["stats"]
+
+
+def test_limited_caller_sees_only_its_own_reads(store: EngineStore) -> None:
+    response = store.query("T.where(.a == 'x').count() + hidden()", "@role/Even", explain=True)
+    expected = {"operation": "index", "collection": "T", "index": "byA", "times": 1, "documents": 5}
+    assert [expected] == response["stats"]["plans"]
+    assert "secret" not in response["summary"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "C.where(.a == 'x')",
+        "C.firstWhere(d => d['a b'] == 1 && d.n > 2)",
+        "C.where(.tags.includes(1))",
+        "C.where(.a == 'x').order(desc(.n), .m)",
+        "C.all().order(.n)",
+    ],
+)
+def test_suggested_index_is_used_and_ends_the_hints(text: str) -> None:
+    summary = store_with("collection C {}").query(text)["summary"]
+    [definition] = re.findall(r"missing_index - .* has `(.*)`", summary)
+    store = store_with(f"collection C {{ {definition} }}")
+    assert "" == store.query(text)["summary"]
+    assert re.fullmatch(r"index C\.\w+", plan_of(store, text))
+
+
+def test_hints_link_to_sections_of_the_manual(store: EngineStore) -> None:
+    summary = store.query("[T.where(.z == 1).count(), T.byA('x')]")["summary"]
+    anchors = set(re.findall(r"docs/how-to/query-plans\.md#(\w+)", summary))
+    assert set(re.findall(r"^### (\w+)", PAGE.read_text(), re.MULTILINE)) == anchors
