@@ -29,7 +29,7 @@ ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
 SPARED_MAX = 32  # an eviction spares one entry for each 32 in the cache, but at most 32
 KEPT_ENTRIES = 2  # that the sum never evicts; a query needs its schema and that of the root
 _BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
-_BYTES_PER_TOKEN = 900  # a syntax node and the closures that it compiles to
+_BYTES_PER_TOKEN = 1000  # a syntax node, its closures, and its description for the planner
 _DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
 
 
