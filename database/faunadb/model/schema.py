@@ -195,6 +195,14 @@ class CollectionDefinition(msgspec.Struct, frozen=True, dict=True):
     def computed_field_names(self) -> frozenset[str]:
         return frozenset([field.name for field in self.computed_fields])
 
+    @cached_property
+    def computed_index_ids(self) -> frozenset[int]:
+        """The IDs of the indexes that cover a computed field."""
+        names = self.computed_field_names
+        return frozenset(
+            [index.id for index in self.indexes if any(p.parts[0] in names for p in index.paths)]
+        )
+
     def index(self, name: str) -> IndexDefinition | None:
         """Return the index named `name`, or None if there is none."""
         for index in self.indexes:

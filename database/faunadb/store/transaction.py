@@ -508,7 +508,7 @@ class QueryView:
             found = compute_entries(context, index, document)
             # With a complete reader, the query commits at exactly this time or not at all.
             if (
-                coll.computed_fields
+                index.id in coll.computed_index_ids
                 and document.ts is None
                 and self._complete_through_us != context.now_us
             ):
@@ -588,7 +588,7 @@ def _check_time_independent(
             "invalid_request",
             f"Index {index.name} covers a computed field that depends on the transaction's "
             "time, which is not known yet in a long-running query. Write fewer documents per "
-            "query.",
+            "query, or store `Time.now()` in place of `TransactionTime()`.",
         )
 
 

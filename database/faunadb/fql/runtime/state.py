@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, Protocol, Self, TypeVar
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, OverBudget
+from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_OFF_LOOP, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import Term
@@ -622,6 +622,14 @@ class Runtime:
             raise OverBudget
         self.compiler.check_time()
         self.checkpoint = max(0, self.steps_left - CLOCK_STEPS)
+
+    def require_worker(self) -> None:
+        """Raise `OverBudget` on the event loop, before work that cannot be interrupted.
+
+        It charges nothing, so a query in a worker can do such work any number of times.
+        """
+        if self.steps_left < STEPS_OFF_LOOP:
+            raise OverBudget
 
     def charge_bytes_read(self) -> None:
         """Charge one step per 256 bytes read from the view, once `FREE_READ_BYTES` accumulate."""

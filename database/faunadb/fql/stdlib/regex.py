@@ -3,15 +3,13 @@
 Patterns use Java's syntax, and `java_regex` translates them for Python's `re` module.
 
 Note: a match can take exponential time and cannot be interrupted, so it must never run on the event
-loop. Each search charges more steps than the event loop's budget, which moves the query to a worker
-process that can be killed.
+loop. Each search moves the query to a worker process, which can be killed.
 """
 
 import re
 from collections.abc import Iterator
 
 from faunadb.cache import memoized
-from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
 from faunadb.fql.runtime.display import joined
 from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds, too_large
 from faunadb.fql.runtime.registry import method
@@ -20,6 +18,7 @@ from faunadb.fql.stdlib.java_regex import invalid_regex, translate
 from faunadb.fql.stdlib.strings import utf16_units
 
 PATTERN_CHARS_MAX = 4096
+SEARCH_STEPS = 20
 
 
 class Pattern:
@@ -64,8 +63,8 @@ def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
 
 
 def _charge_search(rt: Runtime, text: str) -> None:
-    """Charge enough steps to keep the search off the event loop."""
-    rt.charge(STEPS_OFF_LOOP + len(text))
+    rt.require_worker()
+    rt.charge(SEARCH_STEPS + len(text))
 
 
 def _charge_next_search(rt: Runtime, text: str) -> None:

@@ -10,7 +10,6 @@ import unicodedata
 from typing import Any
 
 from faunadb.fql.runtime.arithmetic import parse_integer, parse_number
-from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
 from faunadb.fql.runtime.display import charge_string, checked_string, utf16_length
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds, too_large
 from faunadb.fql.runtime.registry import declare, getter, method
@@ -190,7 +189,9 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
     The formats are "NFKCCaseFold" (the default), "NFC", "NFD", "NFKC" and "NFKD".
     """
     if not this.isascii():  # A character can become 18, and many marks take quadratic time.
-        rt.charge(STEPS_OFF_LOOP if len(this) > MARKS_ON_LOOP_MAX else len(this) >> 2)
+        if len(this) > MARKS_ON_LOOP_MAX:
+            rt.require_worker()
+        rt.charge(len(this) >> 2)
     match form:
         case "NFKCCaseFold":
             if this.isascii():

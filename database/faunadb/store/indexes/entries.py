@@ -132,7 +132,7 @@ def affected_indexes(
     write of the query may have released its entry. So is an index that is being built, which may
     not be able to hold `old`.
     """
-    if coll.computed_fields or old.ttl != new.ttl:
+    if old.ttl != new.ttl:
         return coll.maintained_indexes
     changed = {
         name
@@ -147,6 +147,7 @@ def affected_indexes(
         if (
             names is None
             or index.unique
+            or index.id in coll.computed_index_ids
             or index.status is not _COMPLETE
             or not changed.isdisjoint(names)
         ):
@@ -161,7 +162,7 @@ def compute_entries(
 
     Raises `invalid_request` if there are too many entries or one is too large.
     """
-    if (names := index.field_names) is None or context.coll.computed_fields:
+    if (names := index.field_names) is None or index.id in context.coll.computed_index_ids:
         row = [_value_at(context, path.parts, document) for path in index.paths]
     else:
         row = [*map(document.data.get, names)]

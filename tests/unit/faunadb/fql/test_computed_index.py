@@ -1,12 +1,18 @@
 """Indexes on computed fields, whose values may depend only on the document itself."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from faunadb.errors import QueryError
+from faunadb.fql.executor import computed_index
+from faunadb.store.indexes import text
 from support.fql.real_store import RealStore
 
 
-def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget() -> None:
+def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Indexing null instead would hide the document and let duplicates past a unique constraint."""
     store = RealStore()
     store.schema(
@@ -18,6 +24,7 @@ def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget() -> None:
     store.data(f'Text.create({{ id: 1, body: "It{" is" * 1500}" }}).id')
     assert 1 == store.data('Text.byPart("it").count()')
 
+    monkeypatch.setattr(computed_index, "STEPS_MAX", 100_000)
     with pytest.raises(QueryError, match="id 2: its computed field parts takes more than"):
         store.data(f'Text.create({{ id: 2, body: "a{" b" * 9500}" }}).id')
     store.data("Text(1).delete()")
@@ -52,3 +59,39 @@ def test_computed_field_with_a_regex_backs_an_index_and_a_unique_constraint() ->
     assert ["Hello, World"] == store.data('Post.bySlug("hello-world").map(.title).toArray()')
     with pytest.raises(QueryError, match="unique constraint"):
         store.data('Post.create({ title: "hello world" })')
+
+
+@pytest.mark.parametrize(
+    ("write", "analyses"),
+    [("create({ body: 'b' })", 1), ("byId(1)!.update({ n: 2 })", 0), ("byId(1)!.delete()", 1)],
+)
+def test_computed_field_causes_no_work_for_the_indexes_of_stored_fields(
+    monkeypatch: pytest.MonkeyPatch, write: str, analyses: int
+) -> None:
+    store = RealStore()
+    store.schema(
+        "update",
+        """collection T { compute twice = (d => d.n * 2)
+          index byTwice { terms [.twice] }
+          index search { text [.body] } }""",
+    )
+    store.data("T.create({ id: 1, body: 'a', n: 1 }).id")
+    postings = Mock(wraps=text.postings)
+    monkeypatch.setattr(text, "postings", postings)
+    store.data(f"T.{write}; null")
+
+    assert analyses == postings.call_count
+    assert store.data("T.where(.n == 2).count()") == store.data("T.byTwice(4).count()")
+
+
+def test_regular_expression_can_be_used_for_each_word_of_a_long_text() -> None:
+    store = RealStore()
+    store.schema(
+        "update",
+        """collection T {
+          compute words = (d => d.body.split(" ").map(.replaceRegex("s$", "")).distinct())
+          index byWord { terms [mva(.words)] } }""",
+    )
+    store.data(f'T.create({{ body: "{"cats " * 10_000}" }}).id')
+
+    assert 1 == store.data('T.byWord("cat").count()')
