@@ -1,9 +1,9 @@
 """The side effects of writing a definition: ID allocation, index creation and the schema version.
 
 When a collection is written, each new index shape gets an index ID. The index is built in the same
-transaction if the collection has at most `SYNC_BUILD_DOCUMENTS_MAX` documents. Otherwise its status
-is `building` and the leader fills it later (`index_backfill.py`). An ID is reused only after all
-data of its previous owner has been removed.
+transaction if the collection has at most `SYNC_BUILD_DOCUMENTS_MAX` documents and their entries
+fit. Otherwise its status is `building` and the leader fills it later (`index_backfill.py`). An ID
+is reused only after all data of its previous owner has been removed.
 
 Note: writing any definition other than a database, key, token or credential creates a new schema
 version, which conflicts with every transaction that read the old one (safety rule 13 in
@@ -23,7 +23,7 @@ from faunadb.model.schema import (
     IndexStatus,
     SystemCollection,
 )
-from faunadb.model.values import Fields, nested_values
+from faunadb.model.values import Fields, Value, nested_values
 from faunadb.store.catalog.databases import allocate_database_number
 from faunadb.store.catalog.index_builds import save_build_position
 from faunadb.store.documents import decode_document
@@ -47,7 +47,7 @@ from faunadb.store.schema import (
     new_backing,
     shapes,
 )
-from faunadb.store.writes.buffer import Buffer
+from faunadb.store.writes.buffer import Buffer, TransactionTooLarge
 
 SYNC_BUILD_DOCUMENTS_MAX = 128
 # For all migrations of a collection. Every member decodes them on its event loop at once.
@@ -68,15 +68,16 @@ def prepare_collection(
     steps: Sequence[Step] = (),
     *,
     staging: bool = False,
+    may_build: bool = True,
 ) -> Fields:
     """Return a collection's definition with the store's internal fields added.
 
-    New indexes are built immediately if the collection is small, and queued otherwise. `steps`
-    migrate the existing documents to the new definition.
+    New indexes are built immediately if `may_build` is true and the collection is small, and
+    queued otherwise. `steps` migrate the existing documents to the new definition.
     """
     before = stored_collection(buffer, doc_id)
     reusable = ReusableIndexes(before, data, steps)
-    is_small = _count_documents(buffer, doc_id) <= SYNC_BUILD_DOCUMENTS_MAX
+    is_small = may_build and _count_documents(buffer, doc_id) <= SYNC_BUILD_DOCUMENTS_MAX
     backing: dict[bytes, Backing] = {}
     new_ids: set[int] = set()
     for shape in shapes(data):
@@ -95,6 +96,25 @@ def prepare_collection(
     if steps and not staging:
         reusable.check_unique_constraints(shapes(data), backing)
     prepared: Fields = {**data, BACKING: list(backing.values())}
+    if all_steps := _all_steps(before, steps):
+        prepared[STEPS] = all_steps
+    floor = _new_floor(doc_id, before, prepared, buffer.ts)
+    if floor:
+        prepared[FLOOR] = floor
+    if is_small and new_ids:
+        earlier_writes = len(buffer.own)
+        try:
+            _build(buffer, compute, collection_definition(doc_id, prepared), new_ids)
+        except TransactionTooLarge:
+            buffer.discard_writes([*buffer.own][earlier_writes:])
+            return prepare_collection(
+                buffer, compute, doc_id, data, steps, staging=staging, may_build=False
+            )
+    return prepared
+
+
+def _all_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:
+    """Return the result of `with_steps`. Raises `value_too_large` if `steps` make it too large."""
     all_steps = with_steps(before, steps)
     if steps and len(nested_values(all_steps)) > MIGRATION_VALUES_MAX:
         raise QueryError(
@@ -102,14 +122,7 @@ def prepare_collection(
             f"The migrations of a collection are limited to {MIGRATION_VALUES_MAX} values in "
             "total. Use a smaller backfill value, or copy the documents to a new collection.",
         )
-    if all_steps:
-        prepared[STEPS] = all_steps
-    floor = _new_floor(doc_id, before, prepared, buffer.ts)
-    if floor:
-        prepared[FLOOR] = floor
-    if is_small and new_ids:
-        _build(buffer, compute, collection_definition(doc_id, prepared), new_ids)
-    return prepared
+    return all_steps
 
 
 def free_definition_id(buffer: Buffer, coll: int, taken: Container[int] = ()) -> int:

@@ -11,6 +11,7 @@ Invariants: a weight depends only on its own document. A statistic of the collec
 rarity of a word, would reveal documents that the caller cannot read, and make all writes conflict.
 """
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 
@@ -22,6 +23,8 @@ WEIGHT_MAX = 254  # FF then occurs in neither a rank nor UTF-8.
 STEM_END, WORD_END, WORD_LIST, SEPARATOR = b"\x00", b"\x01", b"\x00", b"\xff"
 POSTINGS_MAX = 100_000  # Per document and index.
 _CHARACTER_BYTES = 512  # Leaves the event loop about 8,000 characters to analyze.
+_DISTINCT_CHARACTER_BYTES = 2048  # Folding one for the first time takes about 5 microseconds.
+_PIECE = re.compile(r".{1,65536}\S*", re.DOTALL)  # It ends between two words.
 
 
 def postings(row: Sequence[Value], language: str, meter: Meter) -> list[bytes]:
@@ -29,17 +32,23 @@ def postings(row: Sequence[Value], language: str, meter: Meter) -> list[bytes]:
 
     Only strings count, including those in arrays.
     """
-    weights = Counter[str]()
+    weights: dict[str, int] = {}
     spellings: dict[str, str] = {}  # The stem of each word.
     for value in row:
         items = flattened([value])
         text = " ".join([item for item in items if type(item) is str])
         meter.charge_memory(_CHARACTER_BYTES * (len(items) + len(text)))
-        words = split_words(text)
-        found = stems(words, language)
-        spellings.update(zip(words, found, strict=True))
-        for stem, count in Counter(found).items():
-            weights[stem] += _weight(count, len(words))
+        if not text.isascii():
+            meter.charge_memory(_DISTINCT_CHARACTER_BYTES * len(set(text)))
+        words, counts = Counter[str](), dict[str, int]()
+        for piece in _PIECE.findall(text):  # A list of all words takes ten times the text's memory.
+            words.update(split_words(piece))
+        for (word, count), stem in zip(words.items(), stems([*words], language), strict=True):
+            spellings[word] = stem
+            counts[stem] = counts.get(stem, 0) + count
+        length = words.total()
+        for stem, count in counts.items():
+            weights[stem] = weights.get(stem, 0) + _weight(count, length)
     ranks = {stem: bytes((max(0, WEIGHT_MAX - weight),)) for stem, weight in weights.items()}
     return [stem.encode() + STEM_END + rank for stem, rank in ranks.items()] + [
         word.encode() + WORD_END + ranks[stem] for word, stem in spellings.items() if word != stem

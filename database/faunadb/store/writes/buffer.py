@@ -38,6 +38,10 @@ DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth rememberin
 DEAD_RUNS_MAX = 64  # Per query.
 
 
+class TransactionTooLarge(QueryError):
+    """The buffered writes exceed `TRANSACTION_BYTES_MAX`."""
+
+
 class _Span:
     """A scan of [start, end), and the key of the `last` version that it has returned.
 
@@ -253,7 +257,7 @@ class Buffer:
         return not self._own_between(start, end)
 
     def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
-        """Buffer versions by prefix. Raises `invalid_request` if the transaction exceeds 16 MiB."""
+        """Buffer versions by prefix. Raises `TransactionTooLarge` after it has added them."""
         own, size_bytes = self.own, self.bytes_written
         for prefix, entry in entries:
             if prefix in own:
@@ -267,7 +271,7 @@ class Buffer:
         self.bytes_written = size_bytes
         logged = size_bytes + PAIR_BYTES * len(own)
         if logged > TRANSACTION_BYTES_MAX:
-            raise QueryError(
+            raise TransactionTooLarge(
                 "invalid_request",
                 f"Transaction exceeded limit: got {logged} bytes, "
                 f"limit {TRANSACTION_BYTES_MAX} bytes. Split it into batches. The command "

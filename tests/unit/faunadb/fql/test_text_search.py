@@ -3,6 +3,7 @@
 import json
 import random
 import re
+import tracemalloc
 import unicodedata
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,9 @@ from faunadb.errors import QueryError
 from faunadb.fql.fsl.files import InvalidSchemaFiles
 from faunadb.model import words
 from faunadb.model.codec import QueryResponse
-from faunadb.store.indexes.text import _weight
+from faunadb.store.indexes.text import _weight, postings
+from faunadb.store.meter import UNMETERED
+from faunadb.store.writes import buffer
 from support.fql.engine_store import EngineStore
 from support.fql.real_store import RealStore
 from support.node.cluster import Cluster, query
@@ -230,10 +233,40 @@ def test_staged_index_is_built_in_the_background_and_follows_writes() -> None:
     assert [0, 598] == store.data("[T.search('cat').count(), T.search('cats').count()]")
 
 
+@pytest.mark.parametrize("is_staged", [False, True])
+def test_index_of_a_small_collection_that_exceeds_a_transaction_is_built_in_the_background(
+    monkeypatch: pytest.MonkeyPatch, is_staged: bool
+) -> None:
+    store = RealStore()
+    store.schema("update", "collection T {}")
+    store.data(
+        "Set.sequence(0, 100).forEach(_ => T.create({ body: Array.sequence(0, 40).join() }))"
+    )
+    monkeypatch.setattr(buffer, "TRANSACTION_BYTES_MAX", 100_000)
+    store.schema("update", SCHEMA, staged=is_staged)
+    assert store.build() > 0
+    if is_staged:
+        store.schema("commit")
+
+    assert 100 == store.data("T.search('0 39').count()")
+
+
+def test_analysis_of_a_long_text_needs_little_more_memory_than_the_text() -> None:
+    text = "the printers were jamming\n" * 20_000
+    tracemalloc.start()
+    found = postings([text], "english", UNMETERED)
+    _, peak_bytes = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    assert 6 == len(found)  # Four stems and two other spellings: no word has been cut.
+    assert peak_bytes < 4 * len(text)
+
+
 def test_long_text_is_analyzed_in_a_worker() -> None:
     host = Cluster(1).elect()
     host.data(COLLECTION % "english")
-    for text in ("a " * 20_000, " ".join(map(str, range(2000)))):
+    one_word = "".join(map(chr, range(0xAC00, 0xAC00 + 3000)))  # Hangul, without a repetition.
+    for text in ("a " * 20_000, " ".join(map(str, range(2000))), one_word):
         host.submit(query(f"T.create({{ body: '{text}' }}).id"))
         host.cluster.pump()
         assert 1 == len(host.workers.jobs)
