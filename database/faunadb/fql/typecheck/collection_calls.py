@@ -22,6 +22,7 @@ from faunadb.fql.typecheck.static_types import (
     NULL,
     STRING,
     TIME,
+    Function,
     Record,
     Type,
     element_of,
@@ -62,6 +63,18 @@ class CollectionCalls:
             self._check_metadata(coll, method, node, fields)
         for found in self._write_mismatches(coll, data, fields, WRITES[method]):
             self._reporter.mismatch(node, found)
+
+    def check_upsert(
+        self, coll: CollectionDefinition, key: Argument, data: Argument, *update: Argument
+    ) -> None:
+        """Check the stored fields of the key, the data, and the result of the update function."""
+        if (given := _only_record(key[1])) is not None:
+            stored = {k: one for k, one in given.fields if k not in coll.computed_field_names}
+            self.check_write(coll, "update", (key[0], record(stored)))
+        self.check_write(coll, "upsert", data)
+        for node, function in update:
+            if isinstance(function, Function):
+                self.check_write(coll, "update", (node, function.result))
 
     def check_system_write(self, coll: str, method: str, argument: Argument) -> None:
         """Check the fields that one of `WRITES` receives for the system collection `coll`."""

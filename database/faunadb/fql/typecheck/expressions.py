@@ -516,8 +516,10 @@ class _Calls:
         elif callee.coll is not None and not self._inference.types.is_opaque:
             if callee.index is not None:
                 self._collections.check_lookup(callee.coll, callee.index, typed)
+            elif name == "upsert":
+                self._collections.check_upsert(callee.coll, *typed)
             elif name in WRITES:
-                self._collections.check_write(callee.coll, name, typed[int(name == "upsert")])
+                self._collections.check_write(callee.coll, name, typed[0])
         return substitute(signature.result, bound)
 
     def _signatures(self, callee: Type, span: Span) -> Sequence[Function]:

@@ -26,6 +26,7 @@ valid:
   - 'Reader.byId(1)!.updateData(Reader.byId(1)!.data)'
   - 'Book.create({ title: "T", pages: 10 / 2, tags: [], format: { kind: "audio", minutes: 3 }, ttl: null })'
   - 'Book.byId(1)!.update({ extra: { any: [1, "a"] }, tags: ["a"].concat(["b"]) })'
+  - 'Reader.upsert({ email: "a@example" }, { name: "B" }, r => { name: r.name + "!" }).name'
   - 'Note.create({ anything: Book.byId(1), text: Book.byId(1)!.id.toString() })'
   - '[{ title: "A", pages: 1 }, { title: "B", pages: 2, rating: 1.5 }].map(data => Book.create(data))'
   # Indexes
@@ -96,6 +97,11 @@ mistakes:
   - ['Book.byId(1)!["titel"]', 'Type `Book` does not have field `titel`']
   - ['[1]["a"]', 'Type `String` is not a subtype of `Number`']
   - ['Book.all()[0]', 'Type `Set<Book>` cannot be accessed with `[]`']
+  - ['Reader.upsert({ emial: "a" }, {})', 'Did you mean `email`?']
+  - ['Reader.upsert({ email: 1 }, {})', 'Type `Int` is not a subtype of `String | Null`']
+  - ['Reader.upsert({ email: "a" }, { nmae: "B" })', 'Did you mean `name`?']
+  - ['Reader.upsert({ email: "a" }, {}, r => { nmae: "B" })', 'contains extra field `nmae`']
+  - ['Reader.upsert({ email: "a" }, {}, r => { name: 1 })', 'Type `Int` is not a subtype of `String`']
   - ['Book.everyone()', 'Type `BookCollection` does not have field `everyone`']
   - ['Book.all().frist()', 'Did you mean `first`?']
   - ['Book.all().length', 'Type `Set<Book>` does not have field `length`']
