@@ -71,6 +71,10 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
     lists_changes: bool = False
 
 
+# The error code and message for a stream that cannot catch up.
+OVERFLOW = ("stream_overflow", "Too many events to process.")
+
+
 class ChangeList(msgspec.Struct, frozen=True):
     """The next changes in the history, for a stream that has missed their notifications.
 

@@ -40,6 +40,7 @@ from faunadb.errors import FaunaError, RateLimited, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import (
+    OVERFLOW,
     Caller,
     Cancel,
     ChangeList,
@@ -70,7 +71,6 @@ PAGE_CACHE_BYTES_MAX = 4 * 1024 * 1024
 TOKEN_CHARS_PER_STREAM = 4096  # a stream keeps its token, so a long one counts as several streams
 READ_MS = 60_000
 _PERMISSION_LOSS = ("permission_loss", "Stream authentication is no longer valid.")
-_OVERFLOW = ("stream_overflow", "Too many events to process.")
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
     b'"rate_limits_hit":[]}'
@@ -382,7 +382,7 @@ class Stream:
             self._fail(*_PERMISSION_LOSS)
             return
         if self._unread_transactions > self.changes_max:
-            self._fail(*_OVERFLOW)
+            self._fail(*OVERFLOW)
             return
         if self._busy or sink.full:
             return
@@ -444,7 +444,7 @@ class Stream:
     def _on_list(self, data: bytes) -> None:
         listed = msgspec.msgpack.decode(data, type=ChangeList)
         if listed.is_expired:
-            self._fail(*_OVERFLOW)
+            self._fail(*OVERFLOW)
             return
         if listed.complete_through_us is None:
             self._is_behind = True

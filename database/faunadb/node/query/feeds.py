@@ -39,7 +39,7 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
 from faunadb.model.times import format_time
 from faunadb.model.values import Time, resolved
 from faunadb.node.query.past_roles import PastRoles
-from faunadb.node.requests import Caller, ChangeList, FeedRequest, OpenedStream
+from faunadb.node.requests import OVERFLOW, Caller, ChangeList, FeedRequest, OpenedStream
 from faunadb.store.history.changes import (
     ORDINAL_MAX,
     Change,
@@ -223,6 +223,9 @@ class _Page:
                 "Recreate the stream and try again."
             )
             self._add_error(QueryError("invalid_stream_start_time", text), horizon)
+            return
+        if self._request.changes and Change(*self._request.changes[0]).ts <= horizon:
+            self._add_error(QueryError(*OVERFLOW), horizon)  # Its versions may have been removed.
             return
         complete = False
         while not complete:

@@ -455,6 +455,7 @@ def test_streams_share_a_connection(server: ServerThread) -> None:
         first, second = client.start_stream(), client.start_stream()
         client.events(first, 1)
         client.events(second, 1)
+        wait_until(lambda: len(server.database.queries) == 4)  # Both have read their history.
         write_documents(server, 1001, 1)
         assert ["1", "1"] == [client.events(each, 2)[1]["data"] for each in (first, second)]
         client.h2.reset_stream(first)

@@ -13,6 +13,7 @@ from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.fql.wire.tagged import TIME_SENTINEL
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Caller, ChangeList, FeedRequest, OpenedStream, Outcome, Query
+from faunadb.store import horizon
 from faunadb.store.history.changes import PACKED_CHANGE, Change, KeyRange
 from support.node.cluster import Cluster, Host
 
@@ -255,6 +256,20 @@ def test_start_before_retained_history_is_error_event(host: Host) -> None:
 
     assert "invalid_stream_start_time" == body["events"][0]["error"]["code"]
     assert not body["has_next"]
+
+
+def test_queued_change_that_is_older_than_the_history_ends_the_stream(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without the version before it, an update would be reported as an add."""
+    source_token = token(host, "C.all().eventSource()")
+    host.data("C(1)!.update({n: 2})")
+    changes = ((page(host, source_token)["events"][0]["txn_ts"], 0, 1),)
+    assert [("update", ("1", 2))] == events(host, source_token, stream=True, changes=changes)
+    monkeypatch.setattr(horizon, "HISTORY_MIN_US", 0)
+
+    (event,) = page(host, source_token, stream=True, changes=changes)["events"]
+    assert "stream_overflow" == event["error"]["code"]
 
 
 def test_source_of_deleted_collection_is_rejected(host: Host) -> None:
