@@ -5,9 +5,11 @@ Note: every request must be safe to repeat.
 
 import threading
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
+from itertools import repeat
 from typing import TypeVar
 
 import click
@@ -20,6 +22,7 @@ RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
 BACKOFF_S, BACKOFF_MAX_S = 0.05, 2.0
 _RETRIED = frozenset({409, 429, 440, 502, 503, 504})
 _Result = TypeVar("_Result")
+Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
 
 class RequestFailed(click.ClickException):
@@ -70,22 +73,23 @@ class ClusterClient:
             if len(usable) > 1:  # A lone member in a container lists an address of this machine.
                 self._endpoints = list(dict.fromkeys([*self._endpoints, *usable]))
 
-    def post_json(self, path: str, body: bytes, result: type[_Result]) -> _Result:
+    def post_json(self, path: str, body: Body, result: type[_Result]) -> _Result:
         """Return the decoded response of `post`."""
         try:
             return msgspec.json.decode(self.post(path, body).content, type=result)
         except msgspec.DecodeError as error:
             raise RequestFailed(f"the response is not that of a database: {error}") from None
 
-    def post(self, path: str, body: bytes, *, typecheck: bool = False) -> httpx.Response:
+    def post(self, path: str, body: Body, *, typecheck: bool = False) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
         give_up_s, backoff_s = None, BACKOFF_S
         headers = {"x-typecheck": str(typecheck).lower()}
+        bodies = repeat(body) if isinstance(body, bytes) else body
         while True:
             connection = self._connection
             try:
                 response = self._http.post(
-                    connection.endpoint + path, content=body, headers=headers
+                    connection.endpoint + path, content=next(bodies), headers=headers
                 )
             except httpx.HTTPError as error:
                 reason = connection.describe_failure(error)

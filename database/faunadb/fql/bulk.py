@@ -17,33 +17,34 @@ from faunadb.errors import Forbidden, InvalidRequest, QueryError
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.sets import iterate
 from faunadb.fql.importing.endpoint import NOT_APPLIED
-from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
+from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.calls import call_value, is_callable, set_predicate_holds
 from faunadb.fql.runtime.state import Compiler, Context, Lambda, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.error_summary import full_message
-from faunadb.fql.wire.bulk import BulkProgress, BulkRequest
+from faunadb.fql.wire.bulk import RUN_ENDED, BulkProgress, BulkRequest
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 from faunadb.model.values import Fields, Time
 
 PROGRESS_DAYS = 30
-# A batch ends with the document that exceeds one of these.
+# A batch ends with the document that exceeds one of these, or the time of its budget.
 WRITTEN_BYTES_MAX = 2 * 1024 * 1024
 READ_BYTES_MAX = 8 * 1024 * 1024
 _RUNS = SystemCollection.BULK_RUN
 
 
 def handle_bulk(
-    body: bytes, view: View, context: Context, compiler: Compiler, steps: int
+    body: bytes, view: View, context: Context, compiler: Compiler, budget: Budget
 ) -> tuple[int, bytes]:
     """Return the status and the JSON of the progress or error. Raises `OverBudget`."""
     try:
         if context.role != "admin":
             raise Forbidden("A bulk change requires an admin secret.")
-        rt = Runtime(view, context, compiler, steps_left=steps)
-        rt.charge(STEPS_OFF_LOOP)
+        rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
+        rt.require_worker()
         request = _parse(body)
-        return NOT_APPLIED if request.dry_run else 200, msgspec.json.encode(_step(rt, request))
+        progress = _step(rt, request, budget)
+        return NOT_APPLIED if request.dry_run else 200, msgspec.json.encode(progress)
     except (InvalidRequest, QueryError) as error:
         return error.http_status, msgspec.json.encode({"code": error.code, "message": str(error)})
 
@@ -55,7 +56,7 @@ def _parse(body: bytes) -> BulkRequest:
         raise InvalidRequest(f"The body is not a valid bulk request: {error}") from None
 
 
-def _step(rt: Runtime, request: BulkRequest) -> BulkProgress:
+def _step(rt: Runtime, request: BulkRequest, budget: Budget) -> BulkProgress:
     change, known = request.change, request.progress
     coll = rt.schema.names.get(change.collection)
     if not isinstance(coll, CollectionDefinition):
@@ -72,9 +73,9 @@ def _step(rt: Runtime, request: BulkRequest) -> BulkProgress:
     if request.step == "begin":
         progress = saved or _new_run(rt, coll)
     elif (start := known if request.dry_run else saved) is not None:
-        progress = _batch(rt, coll, request, start)
+        progress = _batch(rt, coll, request, start, budget)
     else:
-        raise InvalidRequest("Another command has finished or restarted this bulk change.")
+        raise QueryError(RUN_ENDED, "Another command has finished or restarted this bulk change.")
     ttl = Time.from_micros(rt.view.snapshot_ts + PROGRESS_DAYS * 86_400_000_000)
     fields: Fields = {"name": coll.name, "progress": msgspec.msgpack.encode(progress), "ttl": ttl}
     rt.view.catalog.put_definition(_RUNS, run_id, fields)
@@ -98,7 +99,11 @@ def _new_run(rt: Runtime, coll: CollectionDefinition) -> BulkProgress:
 
 
 def _batch(
-    rt: Runtime, coll: CollectionDefinition, request: BulkRequest, start: BulkProgress
+    rt: Runtime,
+    coll: CollectionDefinition,
+    request: BulkRequest,
+    start: BulkProgress,
+    budget: Budget,
 ) -> BulkProgress:
     if start.next_id is None:
         return start
@@ -116,7 +121,8 @@ def _batch(
         except QueryError as error:
             reason = f"The document with the ID {doc.id} failed: {full_message(error)}"
             raise QueryError(error.code, reason) from None
-        if rt.view.bytes_written > WRITTEN_BYTES_MAX or rt.view.bytes_read > READ_BYTES_MAX:
+        is_full = rt.view.bytes_written > WRITTEN_BYTES_MAX or rt.view.bytes_read > READ_BYTES_MAX
+        if is_full or budget.is_late():
             break
     following = next(remaining, None)
     next_id = None if following is None else following.id

@@ -131,9 +131,7 @@ class Database:
     def _feed(self, token: str) -> None:
         ts = self._tick()
         with self._store.kv.read() as reader:
-            params = EvaluationParams(
-                ts, Budget(STEPS_MAX, deep=True), lambda: False, self._store.ids.generate
-            )
+            params = EvaluationParams(ts, Budget(STEPS_MAX, deep=True), self._store.ids.generate)
             schema_of = partial(self._store.schemas.at, reader, ts=ts)
             query = Query(b"", feed=FeedRequest(token, PAGES_MAX))
             try:

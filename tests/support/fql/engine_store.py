@@ -75,7 +75,7 @@ class EngineStore:
     def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
         """Return a page of events, or the message of an invalid request under "invalid"."""
         self.now_us += SECOND_US
-        params = EvaluationParams(self.now_us, _budget(), lambda: False, self.world.ids.generate)
+        params = EvaluationParams(self.now_us, _budget(), self.world.ids.generate)
         query = Query(b"", caller=caller_of(who), feed=request)
         with self.world.kv.read() as reader:
             try:

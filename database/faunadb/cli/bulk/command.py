@@ -38,7 +38,7 @@ delete_options = option_group(
         type=click.IntRange(1, BATCH_SIZE_MAX),
         default=1000,
         show_default=True,
-        help="Documents that one transaction examines. Large documents make a batch end sooner.",
+        help="The most documents that one transaction examines. A large or slow batch ends sooner.",
     ),
     retry_option,
 )

@@ -3,6 +3,7 @@
 The server keeps the position (`fql/bulk.py`), so every request is safe to repeat.
 """
 
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 
@@ -12,8 +13,9 @@ import msgspec
 from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused
 from faunadb.cli.connection import Connection
 from faunadb.cli.progress import ProgressLine
+from faunadb.errors import InvalidRequest
 from faunadb.fql.runtime.names import is_identifier
-from faunadb.fql.wire.bulk import PATH, BulkChange, BulkProgress, BulkRequest, Step
+from faunadb.fql.wire.bulk import PATH, RUN_ENDED, BulkChange, BulkProgress, BulkRequest, Step
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 
@@ -58,7 +60,7 @@ class _Run(ClusterClient):
 
     def __init__(self, connection: Connection, options: Options) -> None:
         super().__init__(connection, options.retry_s)
-        self._options = options
+        self._options, self._size = options, options.batch_size
         call = "delete()" if options.fields is None else f"update(\n{options.fields.strip()}\n)"
         where = options.where.strip() or "_ => true"
         self._change = BulkChange(options.collection, where, f"doc => doc.{call}")
@@ -77,13 +79,34 @@ class _Run(ClusterClient):
         return self.post_json(PATH, self._body("begin", None), BulkProgress)
 
     def batch(self, progress: BulkProgress) -> BulkProgress:
-        try:
-            return self.post_json(PATH, self._body("batch", progress), BulkProgress)
-        except RequestRefused as error:
-            raise RequestFailed(
-                f"{error.message}\nThis batch was not applied. {self.summary(progress)} before it. "
-                "After you have removed the cause, run the same command again."
-            ) from None
+        """Apply the next batch. One that exceeds a limit is tried again with fewer documents."""
+        bodies = self._shrinking_batches(progress)
+        while True:
+            try:
+                found = self.post_json(PATH, bodies, BulkProgress)
+            except RequestRefused as error:
+                if error.code != InvalidRequest.code or self._size == 1:
+                    raise self._failure(error, progress) from None
+            else:
+                self._size = min(2 * self._size, self._options.batch_size)
+                return found
+
+    def _shrinking_batches(self, progress: BulkProgress) -> Iterator[bytes]:
+        """Halve the batch after any failure, such as a timeout or a lack of disk space for it."""
+        while True:
+            yield self._body("batch", progress)
+            self._size = max(1, self._size // 2)
+
+    def _failure(self, error: RequestRefused, progress: BulkProgress) -> RequestFailed:
+        if error.code == RUN_ENDED:
+            return RequestFailed(
+                f"{error.message} Check the output of that command. Repeating this one could "
+                "apply the change a second time."
+            )
+        return RequestFailed(
+            f"{error.message}\nThis batch was not applied. {self.summary(progress)} before it. "
+            "After you have removed the cause, run the same command again."
+        )
 
     def end(self, progress: BulkProgress | None) -> None:
         self.post(PATH, self._body("end", progress))
@@ -96,5 +119,5 @@ class _Run(ClusterClient):
         return f"{outcome} {counts} documents in {options.collection}"
 
     def _body(self, step: Step, progress: BulkProgress | None) -> bytes:
-        size, dry_run = self._options.batch_size, self._options.dry_run
-        return msgspec.json.encode(BulkRequest(self._change, step, progress, size, dry_run))
+        request = BulkRequest(self._change, step, progress, self._size, self._options.dry_run)
+        return msgspec.json.encode(request)

@@ -10,7 +10,7 @@ from faunadb.errors import Forbidden, InvalidRequest, QueryError
 from faunadb.fql.importing.batches import ImportView, import_batch
 from faunadb.fql.importing.messages import RECORDS_MAX, BatchImport, SchemaImport
 from faunadb.fql.importing.schema import import_schema
-from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
+from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Compiler, Context, Runtime
 from faunadb.fql.schema_api.endpoints import schema_error_message
 
@@ -22,14 +22,14 @@ _header_decoder: msgspec.json.Decoder[SchemaImport | BatchImport] = msgspec.json
 
 
 def handle_import(
-    body: bytes, view: ImportView, context: Context, compiler: Compiler, steps: int
+    body: bytes, view: ImportView, context: Context, compiler: Compiler, budget: Budget
 ) -> tuple[int, bytes]:
     """Return the status and the JSON of the result or error. Raises `OverBudget`."""
     try:
         if context.role != "admin":
             raise Forbidden("An import requires an admin secret.")
-        rt = Runtime(view, context, compiler, steps_left=steps)
-        rt.charge(STEPS_OFF_LOOP)
+        rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
+        rt.require_worker()
         request, lines = _parse(body)
         if isinstance(request, SchemaImport):
             status = NOT_APPLIED if request.dry_run else 200

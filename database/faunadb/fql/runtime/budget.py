@@ -51,16 +51,22 @@ class OverBudget(Exception):
         self.resource = resource
 
 
+def _never_late() -> bool:
+    return False
+
+
 class Budget(msgspec.Struct, eq=False, gc=False):
     """The limits of one evaluation. `spent` is set when it ends, whether or not it succeeded.
 
     `check_time` is set only on the event loop. It raises `OverBudget` when the time has run out.
+    In a worker, `is_late` returns true when a feed page, a build step or a bulk batch should end.
     """
 
     steps_max: int = STEPS_ON_LOOP
     deep: bool = False
     spent: int = 0
     check_time: Callable[[], None] | None = None
+    is_late: Callable[[], bool] = _never_late
 
     def check_text(self, pieces: int, size_bytes: int) -> None:
         """Raise `OverBudget` if a text that is built after the evaluation has become too long."""

@@ -6,6 +6,7 @@ import msgspec
 
 PATH = "/bulk/1"
 BATCH_SIZE_MAX = 16_000
+RUN_ENDED = "bulk_run_ended"  # The error code for a batch of a run that no longer exists.
 Step = Literal["begin", "batch", "end"]
 _Id = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 

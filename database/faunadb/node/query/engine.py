@@ -73,13 +73,11 @@ _json = msgspec.json.Encoder().encode
 class EvaluationParams(msgspec.Struct, frozen=True):
     """The snapshot timestamp and the limits of one evaluation.
 
-    `is_late` returns true when a feed page should end. `generate_id` returns a new document ID for
-    a time in microseconds.
+    `generate_id` returns a new document ID for a time in microseconds.
     """
 
     ts: int
     budget: Budget
-    is_late: Callable[[], bool]
     generate_id: Callable[[int], int]
     cached_changes: CachedChanges | None = None  # the member's change cache; None in a worker
 
@@ -184,7 +182,6 @@ class QueryEngine:
             caller=query.caller,
             ts=params.ts,
             budget=params.budget,
-            is_late=params.is_late,
             cached_changes=params.cached_changes,
         )
         return QueryResponse(
@@ -322,7 +319,7 @@ class QueryEngine:
         if query.is_import or query.is_bulk:
             handle = handle_import if query.is_import else handle_bulk
             compiler = compiler_of(view.schema)
-            status, data = handle(query.body, view, context, compiler, budget.steps_max)
+            status, data = handle(query.body, view, context, compiler, budget)
             response = QueryResponse(status, data, "", 0, view.schema.version)
             return with_denial(response, query, view), view
         prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)

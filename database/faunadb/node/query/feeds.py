@@ -71,7 +71,7 @@ CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], 
 
 
 class FeedContext(msgspec.Struct, frozen=True):
-    """The snapshot, caller and limits for one page. `is_late` returns true when time is up."""
+    """The snapshot, caller and limits for one page."""
 
     reader: Reader
     schema: Schema
@@ -80,7 +80,6 @@ class FeedContext(msgspec.Struct, frozen=True):
     caller: Caller
     ts: int  # `reader` contains every transaction up to this timestamp
     budget: Budget
-    is_late: Callable[[], bool]
     cached_changes: CachedChanges | None
 
 
@@ -273,7 +272,7 @@ class _Page:
         )
 
     def _is_full(self) -> bool:
-        return self._has_enough_events() or self._feed.is_late() or self._should_yield()
+        return self._has_enough_events() or self._feed.budget.is_late() or self._should_yield()
 
     def _has_enough_events(self) -> bool:
         bytes_max = STREAM_PAGE_BYTES_MAX if self._request.stream else PAGE_BYTES_MAX

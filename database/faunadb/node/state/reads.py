@@ -214,11 +214,7 @@ class LocalReads:
         schema_of = partial(self._state.schema, reader, ts)
         if query.feed is not None:
             params = EvaluationParams(
-                ts,
-                reader.budget,
-                _never_late,
-                defer_id_to_worker,
-                self._state.cached_changes,
+                ts, reader.budget, defer_id_to_worker, self._state.cached_changes
             )
             return self._engine.feed(query, schema_of, reader, params)
         try:
@@ -228,8 +224,3 @@ class LocalReads:
             self._engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
         return fill_txn_time(response, ts)
-
-
-def _never_late() -> bool:
-    """Report no timeout. On the event loop, the budget already limits the time."""
-    return False

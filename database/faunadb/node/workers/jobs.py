@@ -32,6 +32,7 @@ from faunadb.text import shortened
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
 SUMMARY_CHARS_MAX = 4 * 1024 * 1024  # A character can take four bytes in the member, six in JSON.
 BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
+BULK_BATCH_S = 0.5  # So does a batch of a bulk change, for which other writes may be waiting.
 # The response of such a step is the status of its index.
 BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
 JobDone = Callable[[JobResult | FaunaError], None]
@@ -128,11 +129,9 @@ def evaluate_job(
     The response still has placeholders for the transaction time. Raises `MemoryError`, and
     `Corrupt`, which must stop the member.
     """
-    # A page of an event feed ends shortly before the query's timeout.
-    slice_s = BUILD_STEP_S if job.query.build else job.query.timeout_ms / 1000 * DEADLINE_FRACTION
-    end_s = clock.monotonic_s() + slice_s
-    budget = Budget(STEPS_IN_WORKER, deep=True)
-    params = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
+    end_s = clock.monotonic_s() + _slice_s(job.query)
+    budget = Budget(STEPS_IN_WORKER, deep=True, is_late=lambda: clock.monotonic_s() >= end_s)
+    params = EvaluationParams(job.ts, budget, ids.generate)
     try:
         evaluate = _evaluate_write if job.term else _evaluate_read
         return _with_short_summary(evaluate(job, reader, engine, schemas, params))
@@ -140,6 +139,15 @@ def evaluate_job(
         return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
     except FaunaError as error:
         return error.with_traceback(None)  # The frames would keep the query's memory in use.
+
+
+def _slice_s(query: Query) -> float:
+    """Return the time after which a query ends with the part of its work that it has done."""
+    if query.build:
+        return BUILD_STEP_S
+    if query.is_bulk:
+        return min(BULK_BATCH_S, query.timeout_ms / 1000 / 4)  # A conflict repeats the batch.
+    return query.timeout_ms / 1000 * DEADLINE_FRACTION
 
 
 def _with_short_summary(result: JobResult) -> JobResult:
@@ -179,7 +187,7 @@ def _evaluate_build_step(
 ) -> JobResult:
     assert job.query.build is not None
     try:
-        view, status = root.catalog.advance_index_build(job.query.build, params.is_late)
+        view, status = root.catalog.advance_index_build(job.query.build, params.budget.is_late)
         effects = view.effects(base, job.term)
     except QueryError as error:  # The step's own record does not fit in the transaction.
         raise InvalidRequest(str(error)) from None

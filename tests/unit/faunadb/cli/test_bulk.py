@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from contextlib import nullcontext
+from functools import partial
 
 import httpx
 import pytest
@@ -10,7 +11,10 @@ from click.testing import CliRunner
 
 from fauna_plugin.__main__ import commands
 from fauna_plugin.client_commands import bulk
+from faunadb.fql.runtime.budget import Budget
 from faunadb.node.requests import Query
+from faunadb.store.writes import buffer
+from support.fql import engine_store
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import InProcess
 
@@ -20,10 +24,14 @@ REQUESTS = 6  # the beginning, four batches of three documents, and the end
 
 
 class Server:
-    """Ten documents. `after` is called with the number of each evaluated bulk request."""
+    """Ten documents. `after` is called with the number of each evaluated bulk request.
+
+    If `refusal` is set, it is the response to a batch of more than one document.
+    """
 
     def __init__(self) -> None:
         self.store, self.who, self.requests = EngineStore(), "admin", 0
+        self.refusal: httpx.Response | None = None
         self.after: Callable[[int], httpx.Response | None] = lambda _: None
         fields = "{ n: { signature: 'Int' }, count: { signature: 'Int' } }"
         self.store.data(f"Collection.create({{ name: 'A', fields: {fields} }})")
@@ -31,6 +39,9 @@ class Server:
 
     def handle(self, request: httpx.Request) -> httpx.Response:
         is_bulk = request.url.path == "/bulk/1"
+        body = json.loads(request.content)
+        if self.refusal and body.get("step") == "batch" and body["batch_size"] > 1:
+            return self.refusal
         typecheck = request.headers["x-typecheck"] == "true"
         caller = caller_of(self.who)
         query = Query(request.content, "simple", caller, typecheck=typecheck, is_bulk=is_bulk)
@@ -103,7 +114,9 @@ def test_command_stops_if_another_one_has_finished_its_run(server: Server) -> No
 
     server.after = run_another
 
-    assert "Another command has finished" in server.run(*INCREMENT, status=1)
+    output = server.run(*INCREMENT, status=1)
+    assert "Another command has finished" in output
+    assert "run the same command again" not in output
     assert ONCE == server.counts()
 
 
@@ -117,6 +130,39 @@ def test_failed_document_is_named_and_its_batch_is_discarded(server: Server) -> 
     server.store.data("A.byId(4)!.update({ n: 5 })")
     server.run(*update)
     assert [1] * 10 == server.counts()
+
+
+@pytest.mark.parametrize(
+    ("status", "code"),
+    [(400, "invalid_request"), (409, "contended"), (429, "limit_exceeded"), (440, "time_out")],
+)
+def test_batch_that_exceeds_a_limit_is_repeated_with_fewer_documents(
+    server: Server, status: int, code: str
+) -> None:
+    server.refusal = httpx.Response(status, json={"error": {"code": code, "message": "Too much."}})
+
+    assert "Updated 5 of 10" in server.run(*INCREMENT, "--retry-for", "1")
+    assert ONCE == server.counts()
+
+
+def test_document_that_exceeds_the_transaction_limit_by_itself_is_named(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(buffer, "TRANSACTION_BYTES_MAX", 1500)
+    server.store.data("Collection.create({ name: 'B' })")
+    server.store.data("[900, 900, 1600].forEach(n => B.create({ id: n + B.all().count(), n: n }))")
+    output = server.run("update", "B", "--all", "--set", "{ s: ''.padEnd(doc.n) }", status=1)
+
+    assert "ID 1602 failed" in output
+    assert "Updated 2 of 2" in output
+
+
+def test_slow_batch_ends_early(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(engine_store, "Budget", partial(Budget, is_late=lambda: True))
+
+    assert "Updated 5 of 10" in server.run(*INCREMENT)
+    assert 12 == server.requests
+    assert ONCE == server.counts()
 
 
 def test_run_ends_although_documents_are_created(server: Server) -> None:

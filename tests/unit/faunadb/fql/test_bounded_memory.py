@@ -346,7 +346,7 @@ def test_event_source_is_bounded(store: EngineStore, function: str) -> None:
     store.data("Large(1).update({ n: 1 }).id")
     query = Query(b"", caller=Caller("admin"), feed=FeedRequest(token, 16))
     with on_loop(store) as (view, reader):
-        params = EvaluationParams(view.snapshot_ts, reader.budget, lambda: False, lambda _: 0)
+        params = EvaluationParams(view.snapshot_ts, reader.budget, lambda _: 0)
         feed = partial(store.engine.feed, query, lambda _: view.schema, reader, params)
         assert "" == excess(feed)
 
