@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import select
 import subprocess
 import time
@@ -28,7 +29,7 @@ Collection.create({name: "Note"})
 Collection.create({
   name: "Book",
   fields: {title: {signature: "String"}},
-  indexes: {byTitle: {terms: [{field: ".title"}]}}
+  indexes: {byTitle: {terms: [{field: ".title"}]}, search: {text: [{field: ".title"}]}}
 })
 Function.create({name: "borrow", body: "x => x"})
 """
@@ -78,6 +79,29 @@ def test_pages_and_escaping(endpoint, output_format):
     assert output.replace("\n", "").isprintable()
 
 
+@pytest.mark.parametrize("output_format", ["fql", "json"])
+@pytest.mark.parametrize(
+    ("query", "plan"),
+    [
+        ("1", ["no collection or index was searched"]),
+        ('Book.where(.title == "none")', ["index Book.byTitle (documents: 0)"]),
+        ("Note.all().order(.a)", ["sort", "scan Note (documents: 0)"]),
+        ("[1, 2].map(_ => Note.all().first())", ["scan Note (documents: 0, times: 2)"]),
+    ],
+)
+def test_explain_prints_the_plan_and_keeps_the_result(endpoint, output_format, query, plan):
+    result = run(endpoint, "--format", output_format, "--explain", query)
+    assert plan == re.findall(r"^plan: (.*)", result.stderr, re.MULTILINE)
+    assert run(endpoint, "--format", output_format, query).stdout == result.stdout
+
+
+def test_explain_command_turns_plans_and_hints_on_and_off(endpoint):
+    query = 'Note.where(.a == "x")'
+    result = run(endpoint, stdin=f"{query}\n\\explain on\n{query}\n\\explain off\n{query}")
+    assert result.stderr.count("plan: scan Note") == 1
+    assert result.stderr.count("`index byA { terms [.a] }`") == 1
+
+
 def test_use_switches_the_database(endpoint):
     count = "Collection.all().count()"
     result = run(endpoint, stdin=f"\\use child\n{count}\n\\use ..\n{count}\n\\use missing")
@@ -102,6 +126,13 @@ def test_connection_errors_are_explained(endpoint):
         ("Book.all().first()?.title.toS", ["toString"]),
         ('let book = Book.byId("1")!\nbook.t', ["title", "ts", "ttl"]),
         ("Note.all().map(note => note.ti", []),
+        ("Book.sea", ["search"]),
+        ('Book.search("a").where(.ti', ["title"]),
+        ("Book.ups", ["upsert"]),
+        ("Book.all().groupBy(.title).ord", ["order"]),
+        ("Book.all().groupBy(.title, { a: Set.av", ["average"]),
+        ("UUID.random().padS", ["padStart"]),
+        ("Time.now().form", ["format"]),
         ("Math.fl", ["floor"]),
         ("unknown.tit", ["title"]),
         ('"Bo', []),

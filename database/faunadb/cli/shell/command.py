@@ -22,6 +22,7 @@ class ShellOptions:
     command: str | None = None
     output_format: str | None = None
     all_pages: bool = False
+    explain: bool = False
     timeout_s: int = 120
     no_history: bool = False
 
@@ -43,6 +44,12 @@ shell_options = option_group(
         "--all-pages", is_flag=True, help="Print every page of a set, not only the first."
     ),
     click.option(
+        "--explain",
+        is_flag=True,
+        help="Print the plan and the performance hints of each query. The query still runs, "
+        "including its writes.",
+    ),
+    click.option(
         "--timeout",
         "timeout_s",
         type=click.IntRange(1, 600),
@@ -62,7 +69,11 @@ def run_shell(connection: Connection, options: ShellOptions) -> int:
     output_format = options.output_format or ("fql" if sys.stdout.isatty() else "json")
     query = options.command if options.query is None else options.query
     with Session(
-        connection, output_format, options.timeout_s, all_pages=options.all_pages
+        connection,
+        output_format,
+        options.timeout_s,
+        all_pages=options.all_pages,
+        explain=options.explain,
     ) as session:
         try:
             if query is not None:

@@ -1,6 +1,6 @@
 """A shell's connection and state, and the queries and backslash commands that it runs.
 
-Results go to standard output. Errors, logged values and notices go to standard error.
+Results go to standard output. Errors, logged values, plans and notices go to standard error.
 
 Note: a query is sent once. If its response is lost, the user is informed that it may have been
 applied.
@@ -17,6 +17,7 @@ import httpx
 from faunadb.cli.connection import Connection, parse_database
 from faunadb.cli.shell.display import print_message, print_result
 from faunadb.cli.shell.script import is_command, split_script
+from faunadb.fql.wire.plans import read_name
 
 RESPONSE_GRACE_S = 5.0  # lets the server report a timeout itself
 ENVIRONMENT_TIMEOUT_S = 5.0
@@ -28,6 +29,7 @@ Tab completes. Up and Ctrl-R search the history. Ctrl-C discards the input or st
 \\use PATH         switch to a child database; also \\use .. and \\use /
 \\next             print the next page of the last set
 \\format fql|json  choose the format of results
+\\explain on|off   print the plan and the performance hints of each query that runs
 \\stats            print the statistics of the last query
 \\help             print this help
 \\quit             exit, as Ctrl-D does"""
@@ -45,12 +47,19 @@ class Session:
     """Runs queries in one database at a time. Its methods print errors and return success."""
 
     def __init__(
-        self, connection: Connection, output_format: str, timeout_s: int, *, all_pages: bool = False
+        self,
+        connection: Connection,
+        output_format: str,
+        timeout_s: int,
+        *,
+        all_pages: bool = False,
+        explain: bool = False,
     ) -> None:
         self.connection = connection
         self.cursor: str | None = None  # of the page after the last result
         self.has_quit = False
         self._format, self._timeout_s, self._all_pages = output_format, timeout_s, all_pages
+        self._explain = explain
         self._http = connection.client(timeout_s + RESPONSE_GRACE_S)
         self._last_response: dict[str, Any] = {}
         self._environment: dict[str, Any] | None = None
@@ -127,6 +136,8 @@ class Session:
                 self._print_pages(_page_request(self.cursor))
             case ["\\format", name] if name in WIRE_FORMATS:
                 self._format = name
+            case ["\\explain", "on" | "off" as setting]:
+                self._explain = setting == "on"
             case ["\\stats"]:
                 print_result(json.dumps(self._last_response.get("stats", {}), indent=2))
             case ["\\help" | "\\?"]:
@@ -153,6 +164,8 @@ class Session:
             data = self._post(self.connection, request)
             is_text = self._format == "fql" and isinstance(data, str)
             print_result(data if is_text else json.dumps(data, indent=2, ensure_ascii=False))
+            if self._explain:
+                print_message(_describe_plans(self._last_response["stats"]["plans"]))
             self.cursor = _decorated_cursor(data) if is_text else _simple_cursor(data)
             if self.cursor is None or not self._all_pages:
                 return
@@ -162,6 +175,7 @@ class Session:
         """Send a query, print what it has logged, and return its result. Raises `_Failed`."""
         headers = {
             **_authorization(connection),
+            "x-explain": str(self._explain).lower(),
             "x-format": WIRE_FORMATS[self._format],
             "x-query-timeout-ms": str(self._timeout_s * 1000),
         }
@@ -214,6 +228,17 @@ def _describe_error(body: dict[str, Any]) -> str:
         shown = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         text += f"\nabort value: {shown}"
     return text
+
+
+def _describe_plans(plans: list[dict[str, Any]]) -> str:
+    """Format `stats.plans` as lines such as "plan: index Book.byYear (documents: 3)"."""
+    lines = []
+    for plan in plans:
+        name = read_name(plan["operation"], plan.get("collection", ""), plan.get("index", ""))
+        counts = [f"documents: {plan['documents']:,}"] if "documents" in plan else []
+        counts += [f"times: {plan['times']:,}"] if plan["times"] > 1 else []
+        lines.append(f"plan: {name} ({', '.join(counts)})" if counts else f"plan: {name}")
+    return "\n".join(lines) or "plan: no collection or index was searched"
 
 
 def _page_request(cursor: str) -> dict[str, Any]:

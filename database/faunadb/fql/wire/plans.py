@@ -36,7 +36,12 @@ def index_name(index: IndexDefinition | None) -> str:
     return f"unique [{', '.join('.' + '.'.join(map(str, path.parts)) for path in index.terms)}]"
 
 
+def read_name(operation: str, collection: str, index: str) -> str:
+    """Name a read like "index Book.byYear". The collection and the index may be ""."""
+    return f"{operation} {collection}.{index}".rstrip(". ")
+
+
 def plan_text(reads: dict[tuple[str, str, str], None]) -> str:
     """Format (operation, collection, index) triples like "index Book.byYear, sort"."""
-    names = [f"{how} {coll}.{index}".rstrip(". ") for how, coll, index in reads]
+    names = [read_name(*read) for read in reads]
     return ", ".join(names[:NAMES_MAX] + ["..."] * (len(names) > NAMES_MAX))
