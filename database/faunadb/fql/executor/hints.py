@@ -25,8 +25,8 @@ from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, LogLine, Module, Runtime, SetValue
 
 FULL_READ_METHODS = frozenset(
-    ("aggregate", "count", "distinct", "every", "fold", "foldRight", "forEach", "includes",
-     "order", "reduce", "reduceRight", "toArray")
+    ("aggregate", "average", "count", "distinct", "every", "fold", "foldRight", "forEach",
+     "groupBy", "includes", "max", "min", "order", "reduce", "reduceRight", "sum", "toArray")
 )  # fmt: skip
 SCAN_METHODS = frozenset(("where", "firstWhere"))
 HINTED_METHODS = FULL_READ_METHODS | SCAN_METHODS
@@ -36,7 +36,7 @@ COLLECTIONS = frozenset(
 SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hint.
 _EXAMINED_PARTS_MAX = 64
 REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
-MANUAL = "docs/how-to/query-plans.md#"
+_GUIDE = 'See "Make queries use indexes" in the manual (docs/how-to/query-plans.md#{code}).'
 
 
 class IndexCallSite(msgspec.Struct, frozen=True):
@@ -86,11 +86,15 @@ class Hints:
                 if name in names and called_in == source and span[0] <= start and end <= span[1]:
                     self._hints.pop(self._of_calls[name, (called_in, span)], None)
 
-    def on_missing_index(self, source: SetValue, coll: str, definition: str, site: Site) -> None:
+    def on_missing_index(
+        self, source: SetValue, coll: str, definition: str, site: Site, *, is_sorted: bool
+    ) -> None:
         """Suggest an index for `source`, unless its sort has already suggested a better one."""
         if source is not self._suggested:
             self._suggested = source
             text = f"This read can use an index if collection {coll} has `{definition}`."
+            if is_sorted:
+                text += " To sort by strings, call that index by name instead of order()."
             self._add("missing_index", text, site)
 
     def with_call_site(self, this: Any, value: Any, site: Site) -> Any:
@@ -131,7 +135,7 @@ class Hints:
             self._add("non_covered_document_read", text, origin.site)
 
     def _add(self, code: str, text: str, site: Site) -> tuple[str, Site]:
-        hint = f"{code} - {text} See {MANUAL}{code} in the manual.", site
+        hint = f"{code} - {text} {_GUIDE.format(code=code)}", site
         self._hints[hint] = None
         return hint
 

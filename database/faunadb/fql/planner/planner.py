@@ -272,7 +272,11 @@ class _Selection:
             definition = missing_index(self._coll.indexes, constraints, order)
             if definition is not None:
                 rt.hints.on_missing_index(
-                    self.base, self._coll.name, definition, function.code.site
+                    self.base,
+                    self._coll.name,
+                    definition,
+                    function.code.site,
+                    is_sorted=bool(order),
                 )
 
     def _filtered(self, source: SetValue) -> SetValue:

@@ -12,7 +12,7 @@ from faunadb.fql.runtime.state import Context, LogLine
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from support.fql.memory_view import MemoryDatabase
 
-LINK = "docs/how-to/query-plans.md#"
+LINK = '"Make queries use indexes" in the manual (docs/how-to/query-plans.md#'
 SETUP = (
     """Collection.create({ name: "Book", alias: "Tome",
          computed_fields: { long: { body: "b => b.pages > 500" } },
@@ -27,22 +27,19 @@ SETUP = (
 
 def full_set_read(name: str) -> str:
     return (
-        f"full_set_read - Using {name}() causes the full set to be read."
-        f" See {LINK}full_set_read in the manual."
+        f"full_set_read - Using {name}() causes the full set to be read. See {LINK}full_set_read)."
     )
 
 
 def collection_scan(name: str, coll: str = "Book") -> str:
     return (
         f"collection_scan - Using {name}() on collection {coll} can cause a read of every document."
-        f" See {LINK}collection_scan in the manual."
+        f" See {LINK}collection_scan)."
     )
 
 
 def uncovered(detail: str) -> str:
-    return (
-        f"non_covered_document_read - {detail} See {LINK}non_covered_document_read in the manual."
-    )
+    return f"non_covered_document_read - {detail} See {LINK}non_covered_document_read)."
 
 
 def uncovered_field(name: str, index: str = "Book.byAuthor") -> str:
@@ -71,6 +68,8 @@ def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine
         ("Book.all().toArray().length", [(full_set_read("toArray"), "()")]),
         ("Book.byYear(1990).map(.id).order(desc(x => x)).first()",
          [(full_set_read("order"), "(desc(x => x))")]),
+        *((f"Book.all().{name}(.pages)", [(full_set_read(name), "(.pages)")])
+          for name in ("sum", "average", "min", "max", "groupBy")),
         ("Book.all().take(99).count()", []),
         ("Book.all().take(100).count()", [(full_set_read("count"), "()")]),
         ("[1, 2].toSet().concat(Set.single(3)).count()", []),

@@ -123,7 +123,17 @@ def test_suggested_index_is_used_and_ends_the_hints(text: str) -> None:
     assert re.fullmatch(r"index C\.\w+", plan_of(store, text))
 
 
+@pytest.mark.parametrize(
+    ("text", "warns"), [("T.all().order(.z)", True), ("T.where(.z > 1)", False)]
+)
+def test_suggestion_for_an_order_warns_about_strings(
+    store: EngineStore, text: str, warns: bool
+) -> None:
+    assert warns == ("To sort by strings, call that index by name" in store.query(text)["summary"])
+
+
 def test_hints_link_to_sections_of_the_manual(store: EngineStore) -> None:
     summary = store.query("[T.where(.z == 1).count(), T.byA('x')]")["summary"]
     anchors = set(re.findall(r"docs/how-to/query-plans\.md#(\w+)", summary))
     assert set(re.findall(r"^### (\w+)", PAGE.read_text(), re.MULTILINE)) == anchors
+    assert set(re.findall(r"\A# (.*)", PAGE.read_text())) == set(re.findall('See "(.*?)"', summary))
