@@ -73,7 +73,11 @@ def _constraint(coll: CollectionDefinition, key: Fields) -> tuple[IndexDefinitio
             "invalid_index_invocation",
             f"The constraint `unique [{fields}]` of `{coll.name}` is not built yet.",
         )
-    raise invalid_argument("key", f"`{coll.name}` needs the constraint `unique [{fields}]`")
+    raise invalid_argument(
+        "key",
+        f"`{coll.name}` has no constraint `unique [{fields}]`. Pass exactly the fields of a unique "
+        "constraint as the key, and the other fields in the second argument.",
+    )
 
 
 def _leaves(fields: Fields, prefix: Path, whole: set[Path]) -> dict[Path, Value]:

@@ -35,19 +35,19 @@ def group_by(
 
 def _parse_aggregate(rt: Runtime, name: str, description: Any) -> Aggregate:
     rt.charge(1)
-    if name in ("key", "count"):
-        raise invalid_argument(
-            "aggregates", f"every group already has the field `{name}`. Choose another name."
-        )
     if type(description) is dict and len(description) == 1:
         ((kind, function),) = description.items()
         if kind in ACCUMULATORS and type(function) in FUNCTION_TYPES:
+            if name in ("key", "count"):
+                reason = f"every group already has the field `{name}`. Choose another name."
+                raise invalid_argument("aggregates", reason)
             check_callback_arity(rt, function, name, 1)
             return name, kind, function
     choices = ", ".join(f"`Set.{kind}()`" for kind in ACCUMULATORS)
     raise invalid_argument(
         "aggregates",
-        f"the field `{name}` is not an aggregate. Use one of {choices}, as in `Set.sum(.price)`.",
+        f"the field `{name}` is not an aggregate. Name each field and give it one of {choices}, "
+        "as in `{ total: Set.sum(.price) }`.",
     )
 
 

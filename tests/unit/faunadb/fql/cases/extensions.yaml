@@ -39,7 +39,7 @@ cases:
   - {query: 'User.upsert({ email: "a" }, { email: "a", n: 3 }).n', is: 3}
   - {query: 'User.upsert({ email: "a" }, { email: "b" })', fails: invalid_argument}
   - {query: 'User.upsert({ email: "b" }, { email: "c" })', fails: invalid_argument}
-  - {query: 'User.upsert({ name: "a" }, {})', fails: invalid_argument, message: "invalid argument `key`: `User` needs the constraint `unique [.name]`"}
+  - {query: 'User.upsert({ name: "a" }, {})', fails: invalid_argument, message: "invalid argument `key`: `User` has no constraint `unique [.name]`. Pass exactly the fields of a unique constraint as the key, and the other fields in the second argument."}
   - {query: 'User.upsert({ email: "a", n: 1 }, {})', fails: invalid_argument}
   - {query: 'User.upsert({ email: null }, {})', fails: invalid_argument}
   - {query: 'User.upsert({}, {})', fails: invalid_argument}

@@ -18,6 +18,9 @@ cases:
   - {query: "Set.paginate(N.all().groupBy(.kind, { s: Set.sum(.n) }).paginate(1).after!).data", is: [{key: b, count: 2, s: 3}]}
   - {query: "N.create({ kind: 'c' })\nSet.paginate(N.all().groupBy(.kind).paginate(2).after!).data", is: [{key: c, count: 1}]}
   - {query: "N.all().groupBy(.kind, { count: Set.sum(.n) })", fails: invalid_argument, message: "invalid argument `aggregates`: every group already has the field `count`. Choose another name."}
+  - query: "N.all().groupBy(.kind, Set.count(.n))"
+    fails: invalid_argument
+    message: "invalid argument `aggregates`: the field `count` is not an aggregate. Name each field and give it one of `Set.count()`, `Set.sum()`, `Set.min()`, `Set.max()`, `Set.average()`, as in `{ total: Set.sum(.price) }`."
   - {query: "N.all().groupBy(.kind, { s: (.n) })", fails: invalid_argument}
   - {query: "N.all().groupBy(.kind, { s: { median: (.n) } })", fails: invalid_argument}
   - {query: "N.all().groupBy(.kind, { s: { sum: (a, b) => a } })", fails: invalid_argument}
