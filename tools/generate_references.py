@@ -162,9 +162,10 @@ def fql_functions() -> Iterator[str]:
                     f"`{prefix}{each}`" if each.startswith("(") else f"`{prefix}: {each}`"
                     for each in member.types
                 ]
-                mark = "[Extension](#extensions). " if member.extension else ""
-                summary = _cell(member.doc.split("\n\n")[0])
-                text = "<br>".join(signatures) + f"\n:   {mark}{summary}"
+                description = member.doc.split("\n\n")[0]
+                if member.extension:  # Fauna's documentation cannot supply its details.
+                    description = f"[Extension](#extensions). {member.doc}"
+                text = "<br>".join(signatures) + f"\n:   {_cell(description)}"
                 yield re.sub(r"\$\{?(doc|coll)\}?", lambda found: found[1].title(), text)
 
 

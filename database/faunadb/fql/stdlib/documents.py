@@ -111,6 +111,7 @@ def upsert_(
     """Update the document that has the fields `key` of a unique constraint, or create it.
 
     An existing document is updated with `data`, or with the result of `update` if that is given.
+    An example is `Order.upsert({ number: 7 }, { status: "paid" })`.
     """
 
     def changes(existing: Doc) -> dict[str, Any]:

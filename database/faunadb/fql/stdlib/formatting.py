@@ -91,7 +91,10 @@ def join(rt: Runtime, this: list[Any], separator: str = ",") -> str:
     extension=True,
 )
 def format_time(rt: Runtime, this: Time, pattern: str, offset: str = "+00:00") -> str:
-    """Fill in a [pattern](#time-patterns) such as `"%H:%M"`, in UTC or at an offset from it."""
+    """Fill in a [pattern](#time-patterns), in UTC or at an offset from it.
+
+    For example, `Time("2024-03-09T15:04:05Z").format("%H:%M", "+02:00")` is `"17:04"`.
+    """
     found = _OFFSET.fullmatch(offset)
     if found is None:
         raise invalid_argument("offset", 'expected an offset from UTC, such as "+02:00"')
@@ -158,7 +161,10 @@ def _filled(rt: Runtime, pattern: str, texts: dict[str, str]) -> str:
 
 @method("UUID", "random", "() => String", effect=OBSERVATION, extension=True)
 def random_uuid(rt: Runtime, this: Any) -> str:
-    """Return a random version 4 UUID as a string, because the drivers have no type for UUIDs."""
+    """Return a random version 4 UUID as a string, because the drivers have no type for UUIDs.
+
+    An example is `Order.create({ number: UUID.random() })`.
+    """
     if rt.context.random_bytes is None:
         raise query_error("invalid_effect", "An indexed computed field cannot call `random`.")
     raw = bytearray(rt.context.random_bytes(16))

@@ -108,7 +108,8 @@ def _declare_group_aggregate(kind: str, summary: str) -> None:
     def describe(rt: Runtime, this: Any, selector: Any) -> dict[str, Any]:
         return {kind: selector}
 
-    describe.__doc__ = f"Describe a field of `groupBy()`: {summary}."
+    example = f"Order.all().groupBy(.status, {{ result: Set.{kind}(.price) }})"
+    describe.__doc__ = f"Describe a field of `groupBy()`: {summary}. An example is `{example}`."
     signature = f"(selector: (A => Any)) => {{ {kind}: A => Any }}"
     method("Set", kind, signature, extension=True)(describe)
 
