@@ -19,6 +19,8 @@ from faunadb.fql.wire.bulk import PATH, RUN_ENDED, BulkChange, BulkProgress, Bul
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 
+_FORMS = "Write --where like '.total > 10', and --set like '{ total: doc.total + 1 }'."
+
 
 @dataclass(frozen=True)
 class Options:
@@ -44,9 +46,15 @@ def run_bulk(connection: Connection, options: Options) -> None:
         if progress.examined:
             started = format_time(Time.from_micros(progress.started_us))
             click.echo(f"Resuming the run of {started}: {run.summary(progress)}", err=True)
-        while progress.next_id is not None:
-            progress = run.batch(progress)
-            line.show(f"{run.summary(progress)} ...")
+        try:
+            while progress.next_id is not None:
+                progress = run.batch(progress)
+                line.show(f"{run.summary(progress)} ...")
+        except KeyboardInterrupt:
+            line.close()
+            if not options.dry_run:
+                click.echo(f"Interrupted. The finished batches are applied. {run.advice}", err=True)
+            raise
         line.close()
         click.echo(f"{run.summary(progress)}.")
         if not options.dry_run:
@@ -73,7 +81,8 @@ class _Run(ClusterClient):
         try:
             self.post("/query/1", msgspec.json.encode({"query": query}), typecheck=True)
         except RequestRefused as error:
-            raise RequestFailed(f"nothing was changed: {error.summary or error.message}") from None
+            reason = f"{error.summary}\n{_FORMS}" if error.summary else error.message
+            raise RequestFailed(f"nothing was changed: {reason}") from None
 
     def begin(self) -> BulkProgress:
         return self.post_json(PATH, self._body("begin", None), BulkProgress)

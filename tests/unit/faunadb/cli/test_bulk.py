@@ -73,6 +73,18 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
     return found
 
 
+def test_interrupted_command_says_how_to_resume(server: Server) -> None:
+    def interrupt(number: int) -> None:
+        if number == 3:
+            raise KeyboardInterrupt
+
+    server.after = interrupt
+    assert "Run the same command again to resume." in server.run(*INCREMENT, status=1)
+    server.run(*INCREMENT)
+
+    assert ONCE == server.counts()
+
+
 def test_finished_command_applies_again(server: Server) -> None:
     assert "Updated 5 of 10 documents in A.\n" == server.run(*INCREMENT)
     assert REQUESTS == server.requests
@@ -180,6 +192,7 @@ def test_run_ends_although_documents_are_created(server: Server) -> None:
     [
         (("A", "--where", ".cuont != 1"), 1, "does not have field `cuont`"),
         (("A", "--where", ".n =="), 1, "nothing was changed"),
+        (("A", "--where", "doc.n == 1"), 1, "Write --where like '.total > 10'"),
         (("A", "--where", "true"), 1, "nothing was changed"),
         (("A", "--where", "d => d.delete() == null"), 1, "ID 0 failed"),
         (("Key", "--all"), 1, "does not exist"),
