@@ -252,6 +252,20 @@ MUTATIONS = (
         test=f"{BOUNDED}::test_document_written_during_worker_scan_is_found",
     ),
     Mutation(
+        name="dead range of a read hides later writes",
+        file="store/writes/dead_ranges.py",
+        old="            self._remove(keys)\n            self._recent.append",
+        new="            self._recent.append",
+        test=f"{BOUNDED}::test_reads_skip_dead_range_after_first_poll",
+    ),
+    Mutation(
+        name="dead range of a read ignores concurrent writes",
+        file="store/writes/dead_ranges.py",
+        old="if written_ts > ts:",
+        new="if False:",
+        test=f"{BOUNDED}::test_document_written_during_read_in_worker_is_found",
+    ),
+    Mutation(
         name="dead range from a worker hides staged writes",
         file="store/replicated/overlay.py",
         old="        if self._staged_count:\n",

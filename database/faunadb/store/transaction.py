@@ -95,6 +95,7 @@ class QueryView:
         buffer: Buffer | None = None,
     ) -> None:
         self._buffer = Buffer(reader, schema.scope, snapshot_ts) if buffer is None else buffer
+        self.found_dead = self._buffer.found_dead  # Shared with the views of other databases.
         self._meter = meter_of(reader)
         self._schema_of = schema_of
         self._complete_through_us = (
@@ -570,7 +571,7 @@ class QueryView:
             tuple(deferred),
             keys.schema_prefix(self.schema.scope) in own,
             self._buffer.valid_before,
-            tuple(self._buffer.found_dead),
+            tuple(self.found_dead),
             only_frees_space(self._buffer),
             stored + stored_bytes(writes),
             limits_on_path(self.ancestors, STORAGE_BYTES) if self.ancestors else (),

@@ -48,6 +48,7 @@ from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.replicated.metadata import Lease, StateMetadata
 from faunadb.store.replicated.overlay import WINDOW_BYTES_MAX, Overlay
 from faunadb.store.schema import SchemaCache
+from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import changes_schema
 
 HASHES_KEPT_MAX = 64
@@ -103,6 +104,7 @@ class AppliedState:
         assert not self._unflushed, "flush before replacing the store"
         self.schemas = SchemaCache()
         self.tenants = TenantDirectory(kv)
+        self.dead_ranges = StoredDeadRanges(self._machine.record.last_ts)
         self.subscriptions.state_replaced()
         self._change_cache.forget()
 
@@ -242,6 +244,8 @@ class AppliedState:
         if changes_schema(writes):
             self.schemas.forget_latest()
         self.tenants.applied(writes)
+        added = [key for key, raw in writes if raw is not None]
+        self.dead_ranges.stored(added, self._machine.record.last_ts)
         if self.subscriptions or self._change_cache.is_active:
             for transaction in transactions:
                 self.subscriptions.applied(transaction.ts, transaction.writes)

@@ -181,7 +181,8 @@ class LocalReads:
         for read, outcome in outcomes:
             if outcome is None:
                 done = partial(self._on_worker_outcome, read, self._suspensions)
-                self._workers.read(read.query, read.ts, read.deadline_s, done)
+                dead_ranges = self._state.dead_ranges
+                self._workers.read(read.query, read.ts, read.deadline_s, done, dead_ranges)
             elif self._fits(read.query, outcome):
                 read.done(outcome)
             else:
@@ -218,8 +219,13 @@ class LocalReads:
             )
             return self._engine.feed(query, schema_of, reader, params)
         try:
-            root = self._engine.view(reader, schema_of, ts, defer_id_to_leader)
+            dead = self._state.dead_ranges
+            root = self._engine.view(
+                reader, schema_of, ts, defer_id_to_leader, known_dead=dead.at(ts)
+            )
             response = self._engine.read(query, root, reader.budget)
+            if root.found_dead:
+                dead.add(root.found_dead, ts)
         except INTERNAL_ERRORS as error:
             self._engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE

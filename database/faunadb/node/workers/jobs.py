@@ -26,6 +26,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.replicated.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 from faunadb.text import shortened
 
@@ -83,14 +84,17 @@ class Workers(ABC):
         ts: int,
         deadline_s: float,
         done: Callable[[QueryResponse | FaunaError], None],
+        dead_ranges: StoredDeadRanges | None = None,
     ) -> None:
-        """Evaluate a read-only query at `ts`."""
+        """Evaluate a read-only query at `ts`, and add the ranges that it finds to `dead_ranges`."""
 
         def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             else:
                 assert outcome.response is not None
+                if dead_ranges is not None:
+                    dead_ranges.add(outcome.dead_ranges, ts)
                 response = outcome.response
                 is_final = query.feed is not None or query.export is not None  # and may be binary
                 done(response if is_final else fill_txn_time(response, ts))
@@ -212,4 +216,4 @@ def _evaluate_read(
             f"The result has {len(response.data) >> 20} MiB, and the limit is "
             f"{RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."
         )
-    return JobResult(response)
+    return JobResult(response, dead_ranges=tuple(root.found_dead))

@@ -48,6 +48,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     `refusal` is encoded by `error_codec`. `is_exhausted` means that the worker reached its memory
     limit and must be replaced. `parts` holds the reads and writes that `split_result` has moved out
     of `effects`. `damage` is the detail of a `Corrupt` that reading the state has raised.
+    `dead_ranges` are the key ranges in which a read has found no live version.
     """
 
     response: QueryResponse | None = None
@@ -56,6 +57,7 @@ class JobResult(msgspec.Struct, frozen=True, array_like=True):
     is_exhausted: bool = False
     parts: tuple[bytes, ...] = ()
     damage: str = ""
+    dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
 
 
 class _Part(msgspec.Struct, frozen=True, array_like=True):

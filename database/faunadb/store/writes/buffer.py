@@ -118,7 +118,9 @@ class Buffer:
     def sharing_reads(self, scope: int) -> "Buffer":
         """Return a buffer for another database that records its reads in this read set."""
         read_state = self._points, self._spans, self.valid_before
-        return Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
+        buffer = Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
+        buffer.found_dead = self.found_dead
+        return buffer
 
     def current(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, even if it is a deletion or has expired."""

@@ -1,4 +1,4 @@
-"""A cache of key ranges that contain no live version, which scans at the tip skip.
+"""A cache of key ranges that contain no live version, which scans skip.
 
 Deleted and expired documents stay in the store until their history is removed. A queue collects
 them at its head, so every poll would visit all of them. That is too slow for the event loop, and
@@ -11,11 +11,13 @@ always safe.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Iterable, Sequence
 
-from faunadb.store.keyspace.keys import after
+from faunadb.store.keyspace.keys import SUFFIX_BYTES, after
 
 RANGES_MAX = 1024
+RECENT_KEYS_MAX = 5_000  # Removing this many from the ranges takes about 2 ms.
 Range = tuple[bytes, bytes]  # [start, end)
 
 
@@ -64,3 +66,45 @@ class DeadRanges:
         if start < end:
             found.append((start, end))
         return found
+
+
+class StoredDeadRanges:
+    """The dead ranges that reads have found in a store whose last transaction is at `last_ts`.
+
+    The store advances while a read runs. This class therefore keeps the keys of the latest writes,
+    and removes those that a read has not seen from its ranges.
+    """
+
+    def __init__(self, last_ts: int) -> None:
+        self._ranges = DeadRanges()
+        self._valid_from_ts = 0  # The latest snapshot in which a range was found.
+        self._recent: deque[tuple[int, Sequence[bytes]]] = deque()
+        self._recent_count = 0
+        self._forgotten_ts = last_ts  # `_recent` has all writes after this time.
+
+    def at(self, ts: int) -> DeadRanges | None:
+        """Return the ranges for a read at `ts`, or None if they do not hold for that snapshot."""
+        return self._ranges if ts >= self._valid_from_ts else None
+
+    def add(self, ranges: Sequence[Range], ts: int) -> None:
+        """Add the ranges that a read at `ts` has found, unless too much was written since then."""
+        if ranges and ts >= self._forgotten_ts:
+            self._valid_from_ts = max(self._valid_from_ts, ts)
+            for start, end in ranges:
+                self._ranges.add(start, end)
+            for written_ts, keys in self._recent:
+                if written_ts > ts:
+                    self._remove(keys)
+
+    def stored(self, keys: Sequence[bytes], last_ts: int) -> None:
+        """Take note of the keys that the transactions up to `last_ts` have added to the store."""
+        if keys:
+            self._remove(keys)
+            self._recent.append((last_ts, keys))
+            self._recent_count += len(keys)
+        while self._recent_count > RECENT_KEYS_MAX:
+            self._forgotten_ts, forgotten = self._recent.popleft()
+            self._recent_count -= len(forgotten)
+
+    def _remove(self, keys: Sequence[bytes]) -> None:
+        self._ranges.written(key[:-SUFFIX_BYTES] for key in keys)

@@ -29,6 +29,7 @@ from faunadb.state_machine import STEP_PAIRS_MAX
 from faunadb.store.catalog.index_backfill import STEP_VISITED_MAX
 from faunadb.store.replicated.overlay import Overlay
 from faunadb.store.transaction import QueryView
+from faunadb.store.writes import dead_ranges
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
 from faunadb.store.writes.effects import PART_PAIRS_MAX
 from support.node import Cluster, Host
@@ -181,6 +182,37 @@ def test_scan_seeks_past_superseded_versions(order: str) -> None:
 
         assert [0, v, 0] == value(outcomes[0])
         assert visited < 40
+
+
+def test_reads_skip_dead_range_after_first_poll(queue: Host) -> None:
+    poll = "Job.all().first()?.n"
+    assert finish(queue, queue.submit(query(poll))) is None
+
+    for number in (900, 500, 700):
+        queue.data(f"Job.create({{id: {FIRST_DEAD + number}, n: {number}}})")
+        outcomes, visited = submit_counted(queue, poll)
+
+        assert number == value(outcomes[0])
+        assert visited < 60
+        queue.data(f"Job.byId({FIRST_DEAD + number})!.delete()")
+
+
+@pytest.mark.parametrize("recent_keys_max", [0, 100])
+def test_document_written_during_read_in_worker_is_found(
+    queue: Host, monkeypatch: pytest.MonkeyPatch, recent_keys_max: int
+) -> None:
+    monkeypatch.setattr(dead_ranges, "RECENT_KEYS_MAX", recent_keys_max)
+    poll = "Job.all().first()?.n"
+    outcomes = queue.submit(query(poll))
+    queue.cluster.pump()
+    deliver = queue.workers.evaluate()
+    queue.data(f"Job.create({{id: {FIRST_DEAD + 5}, n: 5}})")
+    assert 5 == queue.data(poll)
+
+    deliver()
+
+    assert finish(queue, outcomes) is None
+    assert 5 == queue.data(poll)
 
 
 def test_consumers_skip_dead_range_after_first_poll(queue: Host) -> None:

@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.store.keyspace import keys
-from faunadb.store.writes.dead_ranges import RANGES_MAX, DeadRanges
+from faunadb.store.writes.dead_ranges import RANGES_MAX, DeadRanges, StoredDeadRanges
 
 IDS = st.integers(0, 20)
 
@@ -49,3 +49,12 @@ def test_full_cache_stays_bounded_and_hides_no_write() -> None:
     assert all(ranges.gaps(prefix(n), keys.after(prefix(n))) for n in written)
     ranges.add(prefix(5 * RANGES_MAX), prefix(6 * RANGES_MAX))
     assert 1 == len(ranges)
+
+
+def test_ranges_of_a_read_do_not_hold_for_an_earlier_snapshot() -> None:
+    stored = StoredDeadRanges(last_ts=5)
+
+    stored.add([(b"a", b"b")], 10)
+
+    assert stored.at(9) is None
+    assert stored.at(10)
