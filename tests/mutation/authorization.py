@@ -37,7 +37,7 @@ MUTATIONS = (
     Mutation(
         name="scanned document keeps the privileges of the function that found it",
         file="fql/executor/scans.py",
-        old="            rt.context is self._reader\n",
+        old="            rt.context is self.reader\n",
         new="            True\n",
         test=SCANS,
     ),

@@ -20,6 +20,7 @@ The numbered safety rules are in `docs/internals/safety.md`.
 
 import struct
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from types import GenericAlias
 from typing import Annotated, Any
 
@@ -119,23 +120,29 @@ def fields_decoder(names: Sequence[str]) -> Callable[[bytes], tuple[Value, ...]]
     return decode_selected
 
 
-def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[tuple[Value, ...]]]:
-    """Return a function like that of `fields_decoder` that decodes many objects in one call.
+def block_decoder(names: Sequence[str]) -> Callable[[list[bytes]], list[list[Value]]]:
+    """Return a function like that of `fields_decoder` that decodes many objects into columns.
 
     >>> block_decoder(["a"])([encode_value({"a": 1, "b": 2}), encode_value({})])
-    [(1,), (None,)]
+    [[1, None]]
     """
-    kind = GenericAlias(list, _selected(names))
+    selected = _selected(names)
+    kind, getters = GenericAlias(list, selected), [*map(attrgetter, selected.__struct_fields__)]
     decode = msgspec.msgpack.Decoder(kind, ext_hook=_from_ext_resolved).decode
 
-    def decode_block(objects: list[bytes]) -> list[tuple[Value, ...]]:
-        array = b"".join([b"\xdd", len(objects).to_bytes(4), *objects])
+    def decode_block(objects: list[bytes]) -> list[list[Value]]:
         try:
-            return list(map(msgspec.structs.astuple, decode(array)))
+            rows = decode(joined_array(objects))
         except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
             raise Malformed(f"cannot decode fields: {error}") from error
+        return [list(map(getter, rows)) for getter in getters]
 
     return decode_block
+
+
+def joined_array(elements: list[bytes]) -> bytes:
+    """Return the encoding of an array whose `elements` are already encoded."""
+    return b"".join([b"\xdd", len(elements).to_bytes(4), *elements])
 
 
 def _selected(names: Sequence[str]) -> type[msgspec.Struct]:

@@ -9,18 +9,15 @@ Note: a scan can be consumed only once.
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from itertools import islice
-from operator import itemgetter
-from typing import Any, Protocol
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import block_decoder, fields_decoder
+from faunadb.model.codec import fields_decoder
 from faunadb.model.schema import CollectionDefinition, Document, IndexEntry
 from faunadb.model.values import Value
 from faunadb.store.documents import decode_version, decompress
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.blocks import LiveBlock, LiveBlocks, key_of
+from faunadb.store.keyspace.blocks import BlockReader, LiveBlocks
 from faunadb.store.keyspace.mvcc import (
     COMPRESSED,
     LIVE,
@@ -29,24 +26,33 @@ from faunadb.store.keyspace.mvcc import (
     Pair,
     uncompressed_bytes,
 )
+from faunadb.store.keyspace.ranges import UNTRUNCATED_BYTES_MAX
 from faunadb.store.meter import UNMETERED, Meter
+from faunadb.store.row_blocks import (
+    ID_OFFSET,
+    ByteCounter,
+    DocumentBlock,
+    DocumentLookup,
+    EntryBlock,
+    FieldDecoder,
+    unpack_id,
+)
+from faunadb.store.writes.buffer import Buffer
 
 BLOCK_ROWS = 64  # The rows that `counts` reads before the caller can check its budget.
-DECODER_FROM_ROWS = 64  # A scan decodes this many rows in full before it builds a block decoder.
-DECODED_BLOCK_BYTES_MAX = 4 * 1024 * 1024  # Uncompressed.
-_ID_OFFSET = -keys.ID_BYTES - keys.SUFFIX_BYTES  # In the key of a document or an index entry.
-_unpack_id = struct.Struct(">Q").unpack_from
 _unpack_document = struct.Struct(f">{keys.SCOPE_HEAD_BYTES}xIQ").unpack_from  # Collection and ID.
+# The arguments of `Buffer.live_blocks` for a scan, or None if it cannot be read in blocks.
+Span = tuple[Buffer, bytes, bytes, int | None] | None
 
 
-class ByteCounter(Protocol):
-    bytes_read: int
+def _live_blocks(span: Span) -> LiveBlocks | None:
+    return None if span is None else Buffer.live_blocks(*span)
 
 
 class DocumentRows:
     """The documents in a range of one collection. `coll` is None for a system collection."""
 
-    __slots__ = ("_blocks", "_coll", "_counter", "_meter", "_pairs")
+    __slots__ = ("_coll", "_counter", "_meter", "_pairs", "_span")
 
     def __init__(
         self,
@@ -54,9 +60,9 @@ class DocumentRows:
         coll: CollectionDefinition | None,
         counter: ByteCounter,
         meter: Meter = UNMETERED,
-        blocks: Callable[[], LiveBlocks | None] | None = None,
+        span: Span = None,
     ) -> None:
-        self._blocks = blocks
+        self._span = span
         self._pairs, self._coll, self._counter, self._meter = pairs, coll, counter, meter
 
     def __iter__(self) -> Iterator[tuple[int, Pair]]:
@@ -65,7 +71,7 @@ class DocumentRows:
         for pair in pairs:
             key, raw = pair
             counter.bytes_read += len(raw) if raw[0] < COMPRESSED else uncompressed_bytes(raw)
-            yield _unpack_id(key, _ID_OFFSET)[0], pair
+            yield unpack_id(key, ID_OFFSET)[0], pair
 
     def counts(self) -> Iterator[int]:
         while sizes := [
@@ -75,12 +81,19 @@ class DocumentRows:
             self._counter.bytes_read += sum(sizes)
             yield len(sizes)
 
-    def blocks(self) -> "Iterator[RowBlock] | None":
-        found = None if self._blocks is None else self._blocks()
-        if found is None:
+    def blocks(self, names: Sequence[str]) -> Iterator[DocumentBlock] | None:
+        if (found := _live_blocks(self._span)) is None:
             return None
-        decoder = _BlockDecoder(self, self._migrated_before_us())
-        return (RowBlock(block, record, self._counter, decoder) for block, record in found)
+        decoder = FieldDecoder(names, self.document, self._migrated_before_us())
+        return (DocumentBlock(block, record, self._counter, decoder) for block, record in found)
+
+    def lookup(self, names: Sequence[str]) -> DocumentLookup | None:
+        assert self._span is not None, "a lookup needs the rows of a whole collection"
+        buffer, start, end, _ = self._span
+        if not isinstance(buffer.reader, BlockReader) or buffer.own_between(start, end):
+            return None
+        decoder = FieldDecoder(names, self.document, self._migrated_before_us())
+        return DocumentLookup(buffer, start, self._counter, decoder)
 
     def _migrated_before_us(self) -> int:
         migrations = () if self._coll is None else self._coll.migrations
@@ -114,88 +127,29 @@ class DocumentRows:
         return decode_fields
 
 
-class _BlockDecoder:
-    """The decoder of the same fields for all blocks of one scan."""
-
-    def __init__(self, rows: DocumentRows, migrated_before_us: int) -> None:
-        self._rows, self._migrated_before_us = rows, migrated_before_us
-        self._row_count = 0
-        self._decode: Callable[[list[bytes]], list[Any]] | None = None
-
-    def __call__(self, block: LiveBlock, names: Sequence[str]) -> list[Any]:
-        self._row_count += len(block.pairs)
-        if self._row_count > DECODER_FROM_ROWS and not self._needs_migration(block):
-            self._decode = self._decode or block_decoder(names)
-            with suppress(Malformed):  # A whole document resolves a placeholder or reports it.
-                return self._decode(_payloads(block))
-        return [tuple(map(self._rows.document(row).data.get, names)) for row in block.pairs]
-
-    def _needs_migration(self, block: LiveBlock) -> bool:
-        before_us = self._migrated_before_us
-        return before_us > 0 and min(map(keys.key_ts, map(key_of, block.pairs))) < before_us
-
-
-def _payloads(block: LiveBlock) -> list[bytes]:
-    tag, *others = block.tags
-    if tag in PAYLOAD_OFFSETS and not others:
-        return list(map(itemgetter(slice(PAYLOAD_OFFSETS[tag], None)), block.raws))
-    return [raw[PAYLOAD_OFFSETS.get(raw[0], 0) :] for raw in map(mvcc.uncompressed, block.raws)]
-
-
-class RowBlock:
-    """Consecutive rows of a collection. `record` adds a part of them to the read set."""
-
-    __slots__ = ("_block", "_counter", "_decoder", "_record", "_sizes", "read_count")
-
-    def __init__(
-        self,
-        block: LiveBlock,
-        record: Callable[[int, int], None] | None,
-        counter: ByteCounter,
-        decoder: _BlockDecoder,
-    ) -> None:
-        self._block, self._record, self._counter, self._decoder = block, record, counter, decoder
-        self._sizes = list(
-            map(len if max(block.tags) < COMPRESSED else uncompressed_bytes, block.raws)
-        )
-        self.read_count = 0
-
-    def __len__(self) -> int:
-        return len(self._sizes)
-
-    def row(self, place: int) -> tuple[int, Pair]:
-        pair = self._block.pairs[place]
-        return _unpack_id(pair[0], _ID_OFFSET)[0], pair
-
-    def fields(self, names: Sequence[str]) -> list[Any] | None:
-        if len(self._sizes) > 1 and sum(self._sizes) > DECODED_BLOCK_BYTES_MAX:
-            return None
-        return self._decoder(self._block, names)
-
-    def read(self, end: int) -> None:
-        self._counter.bytes_read += sum(self._sizes[self.read_count : end])
-        if self._record is not None:
-            self._record(self.read_count, end)
-        self.read_count = end
-
-
 class IndexRows:
-    """The entries in a range of one index, in index order."""
+    """The entries in a range of one index, in index order. Their terms take `head_bytes`."""
 
-    __slots__ = ("_pairs",)
+    __slots__ = ("_head_bytes", "_pairs", "_span")
 
-    def __init__(self, pairs: Iterator[Pair]) -> None:
-        self._pairs = pairs
+    def __init__(self, pairs: Iterator[Pair], span: Span = None, head_bytes: int = 0) -> None:
+        self._pairs, self._span, self._head_bytes = pairs, span, head_bytes
+
+    def blocks(self, documents: DocumentLookup) -> Iterator[EntryBlock] | None:
+        if (found := _live_blocks(self._span)) is None:
+            return None
+        key_bytes_max = self._head_bytes + UNTRUNCATED_BYTES_MAX
+        return (EntryBlock(block, record, documents, key_bytes_max) for block, record in found)
 
     def __iter__(self) -> Iterator[tuple[int, list[Value]]]:
         for key, raw in self._pairs:
             values = [] if raw == NO_VALUES else mvcc.decode_values(raw, mvcc.version_ts(key))
-            yield _unpack_id(key, _ID_OFFSET)[0], values
+            yield unpack_id(key, ID_OFFSET)[0], values
 
     def entries(self, coll: int) -> Iterator[IndexEntry]:
         """Consume the scan as entries of the collection `coll`."""
         for key, raw in self._pairs:
-            ts, doc_id = mvcc.version_ts(key), _unpack_id(key, _ID_OFFSET)[0]
+            ts, doc_id = mvcc.version_ts(key), unpack_id(key, ID_OFFSET)[0]
             yield IndexEntry(tuple(mvcc.decode_values(raw, ts)), coll, doc_id, ts)
 
     def counts(self) -> Iterator[int]:

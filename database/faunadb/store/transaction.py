@@ -12,7 +12,6 @@ transaction's timestamp.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 from typing import Self
 
 import msgspec
@@ -280,8 +279,8 @@ class QueryView:
         start, end = collection_range(self.schema.scope, coll, lower, upper)
         past = self._historical_ts(at, coll)
         pairs = self._live(start, end, reverse=reverse, past=past)
-        blocks = None if reverse else partial(self._buffer.live_blocks, start, end, past)
-        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter, blocks)
+        span = None if reverse else (self._buffer, start, end, past)
+        return DocumentRows(pairs, self.schema.collections.get(coll), self, self._meter, span)
 
     def scan_index(
         self, index: IndexDefinition, coll: int, terms: Sequence[Value], *, at: int | None = None
@@ -339,9 +338,11 @@ class QueryView:
             return order_keys(values, descending) + found.prefix[-keys.ID_BYTES :]
 
         counted = self._count_bytes_read(entries)
-        if not index.values:
-            return IndexRows(counted)  # No key is truncated.
-        return IndexRows(in_order(counted, bounds, full_position, len(head), reverse=reverse))
+        if index.values:  # Otherwise no key is truncated.
+            counted = in_order(counted, bounds, full_position, len(head), reverse=reverse)
+        if reverse or past is not None:
+            return IndexRows(counted)
+        return IndexRows(counted, (self._buffer, bounds.start, bounds.end, None), len(head))
 
     def search(
         self,

@@ -1,6 +1,8 @@
 """The query engine on the production store, for tests that compare complete responses."""
 
 import json
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
 from typing import Any
 
 from faunadb.errors import InvalidRequest
@@ -10,7 +12,10 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import fill_transaction_time
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.sliced_reader import SlicedReader
 from faunadb.node.requests import Caller, FeedRequest, Query
+from faunadb.server.process.system import SystemClock
+from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.fql.specification import KEY, STEPS_MAX
@@ -34,6 +39,7 @@ class EngineStore:
         self.world = StoreHarness()
         self.now_us = self.world.now_us
         self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise)
+        self._read: Callable[[], AbstractContextManager[Reader]] | None = None
 
     def query(
         self,
@@ -85,6 +91,15 @@ class EngineStore:
         page: dict[str, Any] = json.loads(response.data)
         return page
 
+    @contextmanager
+    def as_worker(self) -> Iterator[None]:
+        """Let the queries inside the block read the store as a worker does, which allows blocks."""
+        self._read = lambda: closing(SlicedReader(self.world.kv, SystemClock()))
+        try:
+            yield
+        finally:
+            self._read = None
+
     def _schemas(self, reader: Any) -> Any:
         return lambda number: self.world.schemas.at(reader, number, self.now_us)
 
@@ -94,7 +109,7 @@ class EngineStore:
     def respond(self, query: Query, *, commit: bool) -> QueryResponse:
         """Return the engine's own response to any request."""
         self.now_us += SECOND_US
-        with self.world.kv.read() as reader:
+        with (self._read or self.world.kv.read)() as reader:
             ids = self.world.ids.generate
             root = self.engine.view(reader, self._schemas(reader), self.now_us, ids)
             response, view = self.engine.execute(query, root, _budget())

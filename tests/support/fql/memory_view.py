@@ -136,7 +136,10 @@ class _Rows:
     def counts(self) -> Iterator[int]:
         return (1 for _ in self._rows)
 
-    def blocks(self) -> None:
+    def blocks(self, _: Any, /) -> None:
+        return None
+
+    def lookup(self, _names: Sequence[str], /) -> None:
         return None
 
     def document(self, row: Document) -> Document:

@@ -1,4 +1,4 @@
-"""Block scans: `where` and `map` over a collection, evaluated for many documents at once.
+"""Block scans: `where` and `map` over a collection or an index, for many documents at once.
 
 A block scan is a faster way to read the beginning of a set, usually all of it. It stops at the
 first block that `columns.py` cannot evaluate, and the general evaluator resumes after `position`.
@@ -7,25 +7,28 @@ Errors are therefore always raised by the general evaluator.
 Invariants:
 - Evaluating a block has no effect. Its rows enter the read set, the statistics and the budget only
   as far as the consumer takes its elements.
-- A block scan applies only where `scans.CollectionScan` would serve every field that it uses, so
-  the reader may read every document.
+- A block scan applies only where a scan of `scans.py` would serve every field that it uses, so the
+  reader may read every document.
 
 Note: a consumer that stops inside a block pays for each row the average steps of that block.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from itertools import compress, islice
 from operator import add
 from typing import Any, NamedTuple
 
 from faunadb.errors import Malformed, QueryError
 from faunadb.fql.executor.columns import ColumnEvaluator, Unusual, paths_of, predicate_results
-from faunadb.fql.executor.scans import CollectionScan, is_stored_field
+from faunadb.fql.executor.scans import INDEX_ROW_STEPS, CollectionScan, IndexScan, is_stored_field
 from faunadb.fql.runtime.authorization import counts_reads
 from faunadb.fql.runtime.budget import FRAMES_MAX, ROW_STEPS, OverBudget
 from faunadb.fql.runtime.calls import call_set_callback
 from faunadb.fql.runtime.state import Doc, Lambda, Runtime, SetValue
 from faunadb.fql.runtime.view import RowBlock
+from faunadb.model.schema import USER_COLLECTION_MIN
 
 # The average steps that the functions may take for one row. This limits the memory of a block's
 # columns, and the work that is done ahead of the consumer.
@@ -97,6 +100,8 @@ def even_columns(batches: Iterable[Batch]) -> Iterator[list[list[Any]]]:
 
 def fields_of(rt: Runtime, coll: int, stages: Sequence[Stage]) -> list[str] | None:
     """Return the stored fields that `stages` use, or None if one needs the general evaluator."""
+    if coll < USER_COLLECTION_MIN:
+        return None
     fields: dict[str, None] = {}
     has_documents = True
     for kind, function, _ in stages:
@@ -128,19 +133,26 @@ class BlockScan:
 
     def __init__(
         self,
-        scan: CollectionScan,
+        scan: CollectionScan | IndexScan,
         blocks: Iterator[RowBlock],
         stages: Sequence[Stage],
         *,
-        fields: Sequence[str],
         doc_at: int | None,
-        after: int | None,
+        after: Any,
     ) -> None:
         self._scan, self._blocks, self._stages = scan, blocks, stages
-        self._fields, self._doc_at = fields, doc_at
+        self._doc_at, self._is_index = doc_at, type(scan) is IndexScan
         self._counted = False
-        self.position, self.row_count, self.is_finished = after, 0, False
+        self._after, self.row_count, self.is_finished = after, 0, False
+        self._last: RowBlock | None = None  # The block of the last row that was read.
         self.rows_max: int | None = None
+
+    @property
+    def position(self) -> Any:
+        if self._last is None:
+            return self._after
+        doc_id, _, values = self._last.row(self._last.read_count - 1)
+        return [values, doc_id] if self._is_index else doc_id
 
     def batches(self, rt: Runtime) -> Iterator[Batch]:
         """Yield the elements of each block, for a consumer that reads the whole set."""
@@ -163,14 +175,16 @@ class BlockScan:
 
     def _elements_of(
         self, rt: Runtime, block: RowBlock, found: _Evaluated
-    ) -> Callable[[int], tuple[Any, int]]:
-        scan, context = self._scan, rt.context
+    ) -> Callable[[int], tuple[Any, Any]]:
+        scan, at, is_index = self._scan, self._doc_at, self._is_index
+        author = scan.reader if is_index else rt.context
 
-        def element(number: int) -> tuple[Any, int]:
-            doc_id, row = block.row(found.places[number])
+        def element(number: int) -> tuple[Any, Any]:
+            doc_id, row, values = block.row(found.places[number])
+            position = [values, doc_id] if is_index else doc_id
             if found.values is not None:
-                return found.values[number], doc_id
-            return Doc(scan.coll, doc_id, self._doc_at, context, scan, self._counted, row), doc_id
+                return found.values[number], position
+            return Doc(scan.coll, doc_id, at, author, scan, self._counted, row, values), position
 
         return element
 
@@ -179,29 +193,30 @@ class BlockScan:
         start = block.read_count
         if end > start:
             block.read(end)
-            self.position = block.row(end - 1)[0]
+            self._last = block
             self.row_count += end - start
             rt.reads += end - start
             rt.own_reads += (end - start) * self._counted
             steps = found.steps * end // len(block) - found.steps * start // len(block)
-            rt.charge((end - start) * ROW_STEPS + steps)
+            rt.charge((end - start) * (INDEX_ROW_STEPS if self._is_index else ROW_STEPS) + steps)
             rt.charge_bytes_read()
 
     def _evaluated(self, rt: Runtime) -> Iterator[tuple[RowBlock, _Evaluated]]:
         self._counted = rt.run_as(self._scan.reader, counts_reads, rt)
-        for block in self._blocks:
-            if not self._is_current(rt):
-                return
-            saved = rt.steps_left, rt.checkpoint
-            rt.steps_left, rt.checkpoint = min(rt.steps_left, len(block) * ROW_STEPS_MAX), 0
-            try:
-                found = rt.run_as(self._scan.reader, self._evaluate, rt, block)
-            except (Unusual, QueryError, OverBudget, Malformed):
-                return
-            finally:
-                rt.steps_left, rt.checkpoint = saved
-            yield block, found
-        self.is_finished = True
+        with suppress(Unusual):
+            for block in self._blocks:
+                if not block.is_in_order or not self._is_current(rt):
+                    return
+                saved = rt.steps_left, rt.checkpoint
+                rt.steps_left, rt.checkpoint = min(rt.steps_left, len(block) * ROW_STEPS_MAX), 0
+                try:
+                    found = rt.run_as(self._scan.reader, self._evaluate, rt, block)
+                except (QueryError, OverBudget, Malformed):
+                    return
+                finally:
+                    rt.steps_left, rt.checkpoint = saved
+                yield block, found
+            self.is_finished = True
 
     def _is_current(self, rt: Runtime) -> bool:
         """Return whether each function would run with the privileges and the time of the scan."""
@@ -218,22 +233,24 @@ class BlockScan:
 
     def _evaluate(self, rt: Runtime, block: RowBlock) -> _Evaluated:
         before = rt.steps_left
-        places: Sequence[int] = range(len(block))
-        fields: Sequence[str] | None = self._fields
-        arguments = block.fields(fields) if fields else [()] * len(block)
-        if arguments is None:
-            raise Unusual
-        columns = []
+        places = list(range(len(block)))
+        values: list[Any] | None = None
+        field, columns = partial(self._scan.column, block), []
         for kind, function, _ in self._stages:
-            column = ColumnEvaluator(rt, function, fields, self._doc_at)(arguments)
+            evaluator = ColumnEvaluator(
+                rt, function, field if values is None else None, self._doc_at
+            )
+            column = evaluator(places if values is None else values)
             if kind == "where":
                 keep = predicate_results(column)
-                places, arguments = list(compress(places, keep)), list(compress(arguments, keep))
+                places, values = (
+                    list(compress(places, keep)),
+                    values and list(compress(values, keep)),
+                )
             elif kind == "map":
-                arguments, fields = column.values, None
+                values = column.values
             else:
                 columns.append(column.values)
-        values = arguments if fields is None else None
         return _Evaluated(places, values, columns, before - rt.steps_left)
 
 

@@ -49,6 +49,7 @@ _METHODS = frozenset(
 )
 _NULL = type(None)
 _WITHOUT_PARTS = NUMBERS | {str, bool, _NULL, Time, Date, Doc}  # `==` on these does not recurse.
+FieldReader = Callable[[str, list[Any]], list[Any] | None]
 
 
 class Unusual(Exception):
@@ -111,14 +112,15 @@ def _literal_time(term: Opaque) -> tuple[str, str] | None:
 class ColumnEvaluator:
     """The evaluator of one function for which `paths_of` succeeds.
 
-    With `fields`, each argument is a document, given as the stored values of those fields. The
-    references in them retain the read time `at`. Otherwise the arguments are FQL values.
+    With `field`, each argument stands for a document. `field(name, arguments)` returns the stored
+    values of a field, or None if that needs the general evaluator. The references in them retain
+    the read time `at`. Otherwise the arguments are FQL values.
     """
 
     def __init__(
-        self, rt: Runtime, function: Lambda, fields: Sequence[str] | None, at: int | None
+        self, rt: Runtime, function: Lambda, field: FieldReader | None, at: int | None
     ) -> None:
-        self._rt, self._function, self._fields, self._at = rt, function, fields, at
+        self._rt, self._function, self._field, self._at = rt, function, field, at
 
     def __call__(self, arguments: list[Any]) -> Column:
         code = self._function.code
@@ -169,9 +171,11 @@ class ColumnEvaluator:
         return _repeated(value, count)
 
     def _path(self, path: FieldPath, rows: list[Any]) -> Column:
-        if self._fields is None:
+        if self._field is None:
             return self._members(_column(rows), path.names, path.optional)
-        column = _column(list(map(operator.itemgetter(self._fields.index(path.names[0])), rows)))
+        if (stored := self._field(path.names[0], rows)) is None:
+            raise Unusual
+        column = _column(stored)
         if not CONVERTED.isdisjoint(column.kinds):
             column = _column([from_stored(value, self._rt, self._at) for value in column.values])
         return self._members(column, path.names[1:], [place - 1 for place in path.optional])

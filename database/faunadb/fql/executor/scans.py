@@ -24,7 +24,7 @@ from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS, OverBudget
 from faunadb.fql.runtime.documents import SPECIAL_FIELDS, computed_field_names, from_stored, read_at
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.state import FREE_READ_BYTES, NOT_SCANNED, READ, Context, Doc, Runtime
-from faunadb.fql.runtime.view import Document, DocumentRows
+from faunadb.fql.runtime.view import Document, DocumentRows, RowBlock
 from faunadb.model.schema import USER_COLLECTION_MIN, IndexDefinition, Path
 from faunadb.model.values import Date, Ref, Time, Value
 
@@ -112,6 +112,10 @@ class _Scan:
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
         raise NotImplementedError
 
+    def column(self, block: RowBlock, name: str, places: Sequence[int]) -> list[Value] | None:
+        """Return the stored field `name` for some rows of a block, as `RowBlock.field` does."""
+        return block.field(name, places)
+
     def _find_slot(self, name: str) -> int:
         raise NotImplementedError
 
@@ -171,7 +175,7 @@ class CollectionScan(_Scan):
 class IndexScan(_Scan):
     """A scan of an index. It reads a document only for a field that the index does not cover."""
 
-    __slots__ = ("_index", "_terms")
+    __slots__ = ("_index", "_rows", "_terms")
 
     def __init__(
         self,
@@ -184,6 +188,7 @@ class IndexScan(_Scan):
     ) -> None:
         super().__init__(rt, reader, coll, at)
         self._index, self._terms = index, terms
+        self._rows: DocumentRows | None = None  # It decodes the rows that a block has read.
 
     def elements(
         self, rt: Runtime, rows: Iterable[tuple[int, list[Any]]], doc_at: int | None
@@ -202,10 +207,28 @@ class IndexScan(_Scan):
             yield Doc(coll, doc_id, doc_at, reader, self, counted, None, values), [values, doc_id]
 
     def load(self, rt: Runtime, doc: Doc) -> Document | None:
-        document = doc.version = rt.view.get(doc.coll, doc.id, at=self.at)
+        if doc.row is None:
+            document = doc.version = rt.view.get(doc.coll, doc.id, at=self.at)
+        else:
+            self._rows = self._rows or rt.view.rows(self.coll)
+            document = doc.version = self._rows.document(doc.row)
         doc.epoch, doc.version_at = self.epoch, self.at
         rt.charge_bytes_read()
         return document
+
+    def uncovered(self, names: Sequence[str]) -> list[str]:
+        """Return the stored fields among `names` that only a document has."""
+        return [name for name in names if self._find_slot(name) == _IN_DOCUMENT]
+
+    def column(self, block: Any, name: str, places: Sequence[int]) -> list[Value] | None:
+        slot, count = self._find_slot(name), len(self._index.values)
+        if slot == _IN_DOCUMENT:
+            return super().column(block, name, places)
+        return (
+            block.covered(slot, places)
+            if slot < count
+            else [self._terms[slot - count]] * len(places)
+        )
 
     def _find_slot(self, name: str) -> int:
         path, values = Path((name,)), self._index.values

@@ -62,8 +62,8 @@ from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Runtime, SetValue
-from faunadb.fql.runtime.view import DocumentRows, IndexRows
-from faunadb.model.schema import USER_COLLECTION_MIN, Bound, IndexDefinition
+from faunadb.fql.runtime.view import DocumentRows, EntryBlock, IndexRows, RowBlock
+from faunadb.model.schema import Bound, IndexDefinition
 
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
 Elements = Iterator[tuple[Any, Any]]
@@ -102,15 +102,21 @@ class AllSet(SetValue):
         return rt.report("scan" if is_whole else "id range", self, None, found)
 
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
-        fields = fields_of(rt, self.coll, stages) if self.coll >= USER_COLLECTION_MIN else None
-        if fields is None or (opened := self._open(rt, after)) is None:
-            return None
-        rows, reader, at = opened
-        if not is_unrestricted(rt, reader, self.coll, at) or (blocks := rows.blocks()) is None:
+        fields = fields_of(rt, self.coll, stages)
+        if fields is None or (opened := self.open_blocks(rt, after, fields)) is None:
             return None
         rt.report("block scan", self)
-        scan = CollectionScan(rt, reader, self.coll, at, rows)
-        return BlockScan(scan, blocks, stages, fields=fields, doc_at=self.at, after=after)
+        return BlockScan(*opened, stages, doc_at=self.at, after=after)
+
+    def open_blocks(
+        self, rt: Runtime, after: Any, fields: Sequence[str]
+    ) -> tuple[CollectionScan, Iterator[RowBlock]] | None:
+        """Return a scan and its blocks with `fields`, or None if it cannot be read in blocks."""
+        if (opened := self._open(rt, after)) is None:
+            return None
+        rows, reader, at = opened
+        blocks = rows.blocks(fields) if is_unrestricted(rt, reader, self.coll, at) else None
+        return None if blocks is None else (CollectionScan(rt, reader, self.coll, at, rows), blocks)
 
     def count(self, rt: Runtime) -> int:
         if (scan := block_scan(rt, self, None)) is not None:
@@ -188,7 +194,29 @@ class IndexSet(SetValue):
         found = rt.report("index", self, definition, found)
         return found if rt.hints is None else self._with_hints(rt, found, reader)
 
+    def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> BlockScan | None:
+        fields = fields_of(rt, self.coll, stages)
+        if fields is None or (opened := self.open_blocks(rt, after, fields)) is None:
+            return None
+        return BlockScan(*opened, stages, doc_at=self.at, after=after)
+
+    def open_blocks(
+        self, rt: Runtime, after: Any, fields: Sequence[str]
+    ) -> tuple[IndexScan, Iterator[EntryBlock]] | None:
+        """Return a scan and its blocks with `fields`, or None if it cannot be read in blocks."""
+        definition, rows, reader, at = self._open(rt, after)
+        if not is_unrestricted(rt, reader, self.coll, at):
+            return None
+        scan = IndexScan(rt, reader, self.coll, at, definition, self.terms)
+        documents = rt.view.rows(self.coll).lookup(scan.uncovered(fields))
+        if documents is None or (blocks := rows.blocks(documents)) is None:
+            return None
+        rt.report("index", self, definition)
+        return scan, blocks
+
     def count(self, rt: Runtime) -> int:
+        if (scan := block_scan(rt, self, None)) is not None:
+            return count_blocks(rt, self, scan)
         definition, rows, reader, at = self._open(rt, None)
         if rt.hints is None and is_unrestricted(rt, reader, self.coll, at):
             rt.report("index", self, definition)
@@ -323,8 +351,8 @@ class WhereSet(SetValue):
         return SetValue.count(self, rt) if scan is None else count_blocks(rt, self, scan)
 
     def block_scan(self, rt: Runtime, after: Any, stages: Sequence[Stage]) -> Any:
-        if rt.planner.filtered(rt, self) is not self:
-            return None
+        if (planned := rt.planner.filtered(rt, self)) is not self:
+            return planned.block_scan(rt, after, stages)
         return block_scan(
             rt, self.source, after, [Stage(self.tag, self.function, self.at), *stages]
         )
@@ -478,8 +506,8 @@ class DistinctSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        found = DistinctValues()
-        for values in values_of(rt, self.source, None, None):
+        found, indexed = DistinctValues(), rt.planner.distinct_values(rt, self.source)
+        for values in values_of(rt, self.source, None, None) if indexed is None else [indexed]:
             found.add(rt, values)
             if len(found.values) > ELEMENTS_MAX:
                 raise _too_many_elements()
@@ -665,7 +693,8 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
     items: list[Any] = []
     next_after = None
     left = step = max(size, WHERE_BATCH_MIN)
-    if isinstance(source.source, AllSet) and size and (scan := block_scan(rt, source, after)):
+    is_direct = not isinstance(source.source, WhereSet | MapSet)  # Its elements are the rows.
+    if is_direct and size and (scan := block_scan(rt, source, after)):
         for value, position in scan.elements(rt):
             if len(items) == size:
                 return items, next_after

@@ -14,6 +14,7 @@ from faunadb.fql.executor.sets import (
     ConcatSet,
     FlatMapSet,
     IndexSet,
+    MapSet,
     OrderSet,
     WhereSet,
     read_time,
@@ -31,7 +32,7 @@ from faunadb.fql.planner.conditions import Conditions, conditions_of
 from faunadb.fql.planner.fields import Fields
 from faunadb.fql.planner.merging import Merge, Part, Stream, first_value
 from faunadb.fql.planner.operands import constraint_of, intersection, operand_values
-from faunadb.fql.planner.reading import Candidates, lookups, may_repeat
+from faunadb.fql.planner.reading import Candidates, leading_values, lookups, may_repeat
 from faunadb.fql.runtime.authorization import may_read_any
 from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import (
@@ -89,6 +90,12 @@ class IndexPlanner(Planner):
         if sum(len(part.streams) for part in parts) > 1:
             rt.report("merge")
         return (yield from Merge(rt, order).elements(parts, after))
+
+    def distinct_values(self, rt: Runtime, source: SetValue) -> list[Any] | None:
+        if type(source) is not MapSet or (selection := _selection(rt, source.source)) is None:
+            return None
+        parts = selection.led_by(source.function, source.at)
+        return None if parts is None else leading_values(rt, parts)
 
 
 def _ordered_parts(
@@ -219,8 +226,7 @@ class _Selection:
         """
         base = self.base
         for function, _ in ordered.orderings:
-            is_stored = self._fields.is_stored(function.code.term, may_fail=False)
-            if self._is_written or not is_stored or not self._sees_index(function, ordered.at):
+            if not self._is_covered_alike(function, ordered.at):
                 return None
         if isinstance(base, IndexSet):
             index = base.definition(self._rt)
@@ -253,6 +259,30 @@ class _Selection:
             Stream(part if is_exact else self._filtered(part), column, sign, in_order, by_id=True)
             for part in parts
         ]
+
+    def led_by(self, function: Any, at: int | None) -> list[IndexSet] | None:
+        """Return lookups of exactly these documents, whose first value `function` returns."""
+        base = self.base
+        if not self._is_covered_alike(function, at):
+            return None
+        order = [IndexValue(Path(function.code.term.names), descending=False)]
+        if isinstance(base, IndexSet):
+            index = None if self._filters else base.definition(self._rt)
+            return None if index is None or direction(index.values, order) is None else [base]
+        if base.lower is not None or base.upper is not None:
+            return None
+        plan = choose(self._indexes(), self._constraints(), order)
+        if plan is None or plan.backward is None or not (self._is_complete and plan.is_exact):
+            return None
+        self._on_index_chosen()
+        return None if plan.prefix else lookups(base, plan, backward=False)
+
+    def _is_covered_alike(self, function: Any, at: int | None) -> bool:
+        """Return whether `function` returns a field as an index would hold it, and cannot fail."""
+        if self._is_written or not self._sees_index(function, at):
+            return False
+        term = function.code.term
+        return isinstance(term, FieldPath) and self._fields.is_stored(term, may_fail=False)
 
     def _on_index_chosen(self) -> None:
         if self._rt.hints is not None and self._filters:

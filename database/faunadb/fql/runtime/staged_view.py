@@ -122,7 +122,10 @@ class _DecodedRows:
     def counts(self) -> Iterator[int]:
         yield len(self._documents)
 
-    def blocks(self) -> None:
+    def blocks(self, _names: Sequence[str], /) -> None:
+        return None
+
+    def lookup(self, _names: Sequence[str], /) -> None:
         return None
 
     def document(self, row: Document) -> Document:

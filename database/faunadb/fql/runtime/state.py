@@ -470,6 +470,10 @@ class Planner:
         yield from ()
         return False, after
 
+    def distinct_values(self, rt: "Runtime", source: SetValue) -> list[Any] | None:  # noqa: ARG002
+        """Return each element of `source` at least once, or None if the set must be read."""
+        return None
+
 
 @dataclass(slots=True, eq=False, repr=False)
 class Runtime:

@@ -9,7 +9,7 @@ Note: an `at` argument is a past timestamp in microseconds, from the FQL express
 None selects the query's own snapshot, including its buffered writes.
 """
 
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, Self
 
@@ -28,7 +28,9 @@ __all__ = [
     "Bound",
     "Catalog",
     "Document",
+    "DocumentLookup",
     "DocumentRows",
+    "EntryBlock",
     "IndexEntry",
     "IndexRows",
     "RowBlock",
@@ -37,25 +39,44 @@ __all__ = [
 
 
 class RowBlock(Protocol):
-    """Consecutive rows of a collection, of which only the first `read_count` count as read."""
+    """Documents or index entries, of which only the first `read_count` count as read.
+
+    A place is the position of a row in its block. Lists of places are ascending and not empty.
+    """
 
     read_count: int
+    is_in_order: bool  # If not, the scan must continue without blocks.
 
     def __len__(self) -> int: ...
 
-    def row(self, place: int) -> tuple[int, Any]:
-        """Return the ID and the row of one document."""
+    def row(self, place: int) -> tuple[int, Any, Sequence[Value]]:
+        """Return the ID of a document, its row unless it is unread, and its covered values."""
         ...
 
-    def fields(self, names: Sequence[str]) -> list[Any] | None:
-        """Return a tuple of the fields `names` for each row, or None if the rows are too large.
-
-        All blocks of a scan must be asked for the same names.
-        """
+    def field(self, name: str, places: Sequence[int]) -> list[Value] | None:
+        """Return one of the scan's fields for each place, or None if the rows are too large."""
         ...
 
     def read(self, end: int) -> None:
         """Add the rows before `end` to the read set and to `View.bytes_read`."""
+        ...
+
+
+class EntryBlock(RowBlock, Protocol):
+    """Index entries. Only the documents for which `field` has been called count as read."""
+
+    def ids(self, places: Iterable[int]) -> list[int]: ...
+
+    def covered(self, number: int, places: Sequence[int]) -> list[Value]:
+        """Return the covered value with this number for each place."""
+        ...
+
+
+class DocumentLookup(Protocol):
+    """The documents of one collection in the snapshot of the query."""
+
+    def blocks(self, ids: Iterable[int]) -> Iterator[RowBlock]:
+        """Yield the documents with `ids`, which come from an index in the same snapshot."""
         ...
 
 
@@ -70,10 +91,17 @@ class DocumentRows(Protocol):
         """Consume the scan in short blocks instead, and yield the number of rows in each."""
         ...
 
-    def blocks(self) -> Iterator[RowBlock] | None:
-        """Consume the scan in blocks instead, or return None if this scan does not support that.
+    def blocks(self, names: Sequence[str], /) -> Iterator[RowBlock] | None:
+        """Consume the scan in blocks with the fields `names`, or return None if it cannot do that.
 
         Each block must be read to its end before the next one is requested.
+        """
+        ...
+
+    def lookup(self, names: Sequence[str], /) -> DocumentLookup | None:
+        """Return a reader of the fields `names` by ID, or None if blocks are not supported.
+
+        The scan must be a forward one of a whole collection, without `at`. It is not consumed.
         """
         ...
 
@@ -96,6 +124,10 @@ class IndexRows(Protocol):
 
     def counts(self) -> Iterator[int]:
         """Consume the scan in short blocks instead, and yield the number of entries in each."""
+        ...
+
+    def blocks(self, documents: Any, /) -> Iterator[EntryBlock] | None:
+        """Consume the scan as `DocumentRows.blocks` does, with a result of `lookup`."""
         ...
 
 

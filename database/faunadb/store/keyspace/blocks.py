@@ -14,7 +14,7 @@ from faunadb.store.keyspace.mvcc import DELETED, NO_TTL, SKIPS_BEFORE_SEEK, Pair
 BLOCK_PAIRS_MAX = 256
 BLOCK_BYTES_MAX = 64 * 1024  # The last value of a block may exceed it.
 key_of, value_of, tag_of = itemgetter(0), itemgetter(1), itemgetter(0)
-_prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
+prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
 
 
 class BlockReader:
@@ -41,7 +41,7 @@ def newest_blocks(reader: BlockReader, start: bytes, end: bytes, ts: int) -> Ite
     while start < end:
         for block in reader.blocks(start, end):
             keys = list(map(key_of, block))
-            prefixes = list(map(_prefix_of, keys))
+            prefixes = list(map(prefix_of, keys))
             last = prefixes[-1]
             has_long_history = (
                 len(keys) > SKIPS_BEFORE_SEEK and last == prefixes[-SKIPS_BEFORE_SEEK]
@@ -76,5 +76,7 @@ class LiveBlock:
         self.pairs, self.raws = pairs, raws
 
 
-# Each block, and the function that records its pairs in [first, last) as read, if they must be.
-LiveBlocks = Iterator[tuple[LiveBlock, Callable[[int, int], None] | None]]
+Record = Callable[
+    [int, int], None
+]  # It adds the pairs of a block in [first, last) to the read set.
+LiveBlocks = Iterator[tuple[LiveBlock, Record | None]]  # A historical read records nothing.

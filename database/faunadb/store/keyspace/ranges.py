@@ -17,6 +17,8 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import array_prefix, order_keys
 from faunadb.store.keyspace.mvcc import Pair
 
+# The longest part of an entry's key after its `keys.terms_prefix`, unless its values are truncated.
+UNTRUNCATED_BYTES_MAX = keys.VALUES_PREFIX_BYTES + keys.ID_BYTES + keys.SUFFIX_BYTES
 _LAST = b"\xff"  # Sorts after every position.
 
 
@@ -79,7 +81,7 @@ def in_order(
     group is read before its first entry is yielded, even for a page that starts inside it.
     """
     truncated_at = head_bytes + keys.VALUES_PREFIX_BYTES
-    untruncated_bytes_max = truncated_at + keys.ID_BYTES + keys.SUFFIX_BYTES
+    untruncated_bytes_max = head_bytes + UNTRUNCATED_BYTES_MAX
 
     def sorted_group(group: list[tuple[bytes, Pair]]) -> list[Pair]:
         group.sort(key=itemgetter(0), reverse=reverse)

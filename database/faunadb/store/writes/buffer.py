@@ -24,6 +24,7 @@ from faunadb.store.keyspace.blocks import (
     LiveBlock,
     LiveBlocks,
     newest_blocks,
+    prefix_of,
     value_of,
 )
 from faunadb.store.keyspace.mvcc import BUFFERED, NO_TTL, Pair, Version
@@ -213,7 +214,7 @@ class Buffer:
         if past is not None:
             blocks = (LiveBlock(pairs, past) for pairs in newest_blocks(reader, start, end, past))
             return ((block, None) for block in blocks if block.pairs)
-        return None if self._own_between(start, end) else self._live_blocks(reader, start, end)
+        return None if self.own_between(start, end) else self._live_blocks(reader, start, end)
 
     def _live_blocks(self, reader: BlockReader, start: bytes, end: bytes) -> LiveBlocks:
         span = _Span(start, end)
@@ -243,6 +244,10 @@ class Buffer:
         if start < end:
             self._spans.append(_Span(start, end))
 
+    def record_point_reads(self, version_keys: Iterable[bytes]) -> None:
+        """Add the prefixes of these keys to the read set, for lookups that bypass this buffer."""
+        self._points.update(map(prefix_of, version_keys))
+
     def take_over_reads(self, saved: SavedView) -> None:
         """Add the reads of `saved` to the read set, as if this query had made them."""
         self._points |= saved.points
@@ -256,7 +261,7 @@ class Buffer:
         if self.reader.first(start, end) is not None:
             return False  # No later write can change this result, so it is not recorded.
         self._spans.append(_Span(start, end))
-        return not self._own_between(start, end)
+        return not self.own_between(start, end)
 
     def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
         """Buffer versions by prefix. Raises `TransactionTooLarge` after it has added them."""
@@ -309,7 +314,7 @@ class Buffer:
             stored = chain.from_iterable(map(_without_long_dead_run, blocks))
         else:
             stored = mvcc.newest_pairs(self.reader, start, end, self.ts, reverse=reverse)
-        own = self._own_between(start, end)
+        own = self.own_between(start, end)
         if not own:
             return stored
         if reverse:
@@ -329,7 +334,8 @@ class Buffer:
         else:
             self.found_dead.append((keys.after(after) if after else span.start, keys.after(last)))
 
-    def _own_between(self, start: bytes, end: bytes) -> list[bytes]:
+    def own_between(self, start: bytes, end: bytes) -> list[bytes]:
+        """Return the prefixes of the buffered writes in [start, end), in key order."""
         if not self.own:
             return []
         if self._order is None:

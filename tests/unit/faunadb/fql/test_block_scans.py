@@ -9,13 +9,14 @@ from typing import Any
 import pytest
 
 from faunadb.fql.executor import blocks, sets, sorting
+from faunadb.fql.planner import reading
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.state import FREE_READ_BYTES, Runtime
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 from faunadb.node.query import sliced_reader
 from faunadb.server.process.system import SystemClock
-from faunadb.store import rows
+from faunadb.store import row_blocks
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import newest_blocks
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
@@ -38,10 +39,15 @@ STRINGS = ['"a"', '"ab"', '"B"', '"é"', '"\U0001f600"', '"\uffee"', f'"{"compre
 PATHS = [
     "d.n", "d.i", "d.i", "d.f", "d.s", "d.s", "d.x", "d.o?.a", "d.o.a", "d.tags", "d.list",
     "d.moved", "d.absent", 'd["i"]', "d.s.length", "d.list.length", "d.when", "d.twice", "d.id",
+    "d.kind",
 ]  # fmt: skip
 OPERANDS = [
     "0", "1", "2", "7", "1.0", "-0.0", "2147483647", "null", "true", '"a"', '"é"', "v", "w",
     "box.v", "[1, v]", 'Time("2020-01-02T00:00:00Z")', "ref",
+]  # fmt: skip
+OTHER_SOURCES = [
+    "T.all({from: 9, to: 50})", "T.all().reverse()", "T.byKind(1)", "T.byKind(2, {from: 2})",
+    "T.byKind(0).reverse()", "T.byTag(1)", "T.byX(1)", "T.sorted()", 'T.sorted({to: "b"})',
 ]  # fmt: skip
 
 
@@ -94,7 +100,7 @@ def random_predicate(rng: random.Random, depth: int = 2) -> str:
 
 def random_query(rng: random.Random, times: list[str]) -> tuple[str, bool]:
     """Return a query, and whether it reads its set to the end."""
-    found = rng.choice(["T.all()"] * 6 + ["T.all({from: 9, to: 50})", "T.all().reverse()"])
+    found = rng.choice(["T.all()"] * 8 + OTHER_SOURCES)
     found += "".join(
         f".where(d => {random_predicate(rng)})" for _ in range(rng.choice([0, 1, 1, 2]))
     )
@@ -138,7 +144,8 @@ def assert_same_as_general(store: EngineStore, text: str, who: str, *, is_whole:
     budget, expected_budget = Budget(10**8, deep=True), Budget(10**8, deep=True)
     fast, effects = evaluate(store, text, who, budget)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sets.AllSet, "block_scan", lambda *_: None)
+        patch.setattr(sets.AllSet, "open_blocks", lambda *_: None)
+        patch.setattr(sets.IndexSet, "open_blocks", lambda *_: None)
         patch.setattr(sorting, "has_free_sort_keys", lambda _: False)
         plain, expected = evaluate(store, text, who, expected_budget)
     note = f"{who}: {text}"
@@ -159,14 +166,20 @@ def assert_same_as_general(store: EngineStore, text: str, who: str, *, is_whole:
 
 @pytest.fixture
 def block_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
-    """The number of rows that block scans have read, under the key "read"."""
-    counts, read = Counter[str](), rows.RowBlock.read
+    """The rows that block scans have read: documents under "read", and index "entries"."""
+    counts = Counter[str]()
 
-    def counted(block: rows.RowBlock, end: int) -> None:
-        counts["read"] += end - block.read_count
-        read(block, end)
+    def count(kind: Any, key: str) -> None:
+        read = kind.read
 
-    monkeypatch.setattr(rows.RowBlock, "read", counted)
+        def counted(block: Any, end: int) -> None:
+            counts[key] += end - block.read_count
+            read(block, end)
+
+        monkeypatch.setattr(kind, "read", counted)
+
+    count(row_blocks.DocumentBlock, "read")
+    count(row_blocks.EntryBlock, "entries")
     return counts
 
 
@@ -177,9 +190,12 @@ def test_block_scans_match_the_general_evaluator(
     seed: int, monkeypatch: pytest.MonkeyPatch, block_rows: Counter[str]
 ) -> None:
     rng = random.Random(seed)
-    monkeypatch.setattr(rows, "DECODER_FROM_ROWS", rng.choice([0, 0, 5]))
+    monkeypatch.setattr(row_blocks, "DECODER_FROM_ROWS", rng.choice([0, 0, 5]))
     monkeypatch.setattr(sliced_reader, "BLOCK_PAIRS_MAX", rng.choice([3, 16, 256]))
+    monkeypatch.setattr(row_blocks, "NEARBY_IDS_MIN", 2)
     monkeypatch.setattr(blocks, "BATCH_ELEMENTS", rng.choice([4, 256]))
+    # A planned lookup reads its index ahead in blocks. `planner/` compares it with a plain scan.
+    monkeypatch.setattr(reading.Candidates, "block_scan", lambda *_: None)
     store, times = random_store(rng)
     statuses = Counter[int]()
 
@@ -190,7 +206,8 @@ def test_block_scans_match_the_general_evaluator(
 
     assert statuses[200] > 80
     assert statuses[400] > 10
-    assert block_rows["read"] > 1500
+    assert block_rows["read"] > 1000
+    assert block_rows["entries"] > 50
 
 
 @pytest.fixture(scope="module")
@@ -198,7 +215,26 @@ def large() -> EngineStore:
     store = EngineStore()
     store.data('Collection.create({name: "T"})')
     store.data('Set.sequence(1, 1501).forEach(n => T.create({id: n, n: n, s: "s#{n % 7}"}))')
+    store.data("""Collection.create({name: "I", indexes: {
+      byS: {terms: [{field: "s"}], values: [{field: "n"}]}, byK: {terms: [{field: "k"}]}
+    }})""")
+    store.data(
+        "Set.sequence(1, 501).forEach(n =>"
+        ' I.create({id: n, n: n * 7 % 500, m: n % 9, k: n % 2, s: "s#{n % 2}"}))'
+    )
     return store
+
+
+def count_calls(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that grows with each call of a function by the general evaluator."""
+    calls, call = [], Runtime.call
+
+    def counted(*args: Any) -> Any:
+        calls.append(1)
+        return call(*args)
+
+    monkeypatch.setattr(Runtime, "call", counted)
+    return calls
 
 
 @pytest.mark.parametrize(
@@ -220,15 +256,50 @@ def test_simple_functions_are_not_called_for_each_document(
 ) -> None:
     assert 200 == assert_same_as_general(large, text, "server", is_whole=True)
     assert 1500 == block_rows["read"]
-    calls, call = [], Runtime.call
-
-    def counted(*args: Any) -> Any:
-        calls.append(1)
-        return call(*args)
-
-    monkeypatch.setattr(Runtime, "call", counted)
+    calls = count_calls(monkeypatch)
     evaluate(large, text)
     assert len(calls) <= 10
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'I.byS("s1").where(.m > 5).count()',
+        'I.byS("s1").groupBy(.m, {total: Set.sum(.n)})',
+        'I.byS("s1").where(.n > 5).where(.m < 0).first()',
+        'I.where(.s == "s1" && .m < 0).order(.n).take(5)',
+        'I.where(.s == "s1" && .m < 0)',
+        'I.where(.s == "s1").groupBy(.m)',
+        "I.where(.k == 1 && .m > 5).count()",
+        "I.where(.k == 1).sum(.m)",
+    ],
+)
+def test_simple_functions_are_not_called_for_each_index_entry(
+    large: EngineStore, block_rows: Counter[str], text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expected = large.query(text, commit=False, form="tagged")["data"]
+    calls = count_calls(monkeypatch)
+
+    response, _ = evaluate(large, text)
+
+    assert expected == json.loads(response.data)
+    assert block_rows["entries"] > 240
+    assert len(calls) <= 10
+
+
+@pytest.mark.parametrize("condition", ['.s == "s1"', ".k == 1"])
+def test_planned_block_scan_depends_on_its_documents_and_on_new_entries(
+    large: EngineStore, condition: str
+) -> None:
+    reads = evaluate(large, f"I.where({condition} && .m > 5).count()")[1].reads
+    updates = [f"I.byId({n})!.update({{m: -1}})" for n in (1, 251, 499)]
+
+    for write in [*updates, 'I.create({s: "s1", k: 1.0})', 'I.byId(498)!.update({s: "s1", k: 1})']:
+        prefixes = [prefix for prefix, _ in evaluate(large, write)[1].writes]
+        assert any(
+            prefix in reads.points or any(low <= prefix < high for low, high in reads.ranges)
+            for prefix in prefixes
+        ), write
 
 
 @pytest.mark.parametrize("size", [1, 3, 16, 20])

@@ -20,6 +20,10 @@ ranges and order:
   - ['T.where(.b == 1).order(.n)', 'merge, index T.byBN']
   - ['T.where(.a == "x").order(.n)', 'sort, index T.byA']
   - ['["x", "y"].toSet().flatMap(b => T.byBN(b)).order(.n)', 'merge, index T.byBN']
+distinct values:
+  - ['T.where(.b == "y").map(.n).distinct()', index T.byBN]
+  - ['T.all().map(.n).distinct()', 'index T.byN, scan T']  # 1 and 1.0 have the same index key.
+  - ['T.all().map(.a).distinct()', scan T]
 no index:
   - ['T.where(.a == null)', scan T]
   - ['T.where(.a == T.byId("404"))', scan T]

@@ -94,6 +94,21 @@ def test_later_page_of_an_order_does_not_read_the_earlier_ones(store: EngineStor
     assert plan["documents"] <= 7
 
 
+@pytest.mark.parametrize(
+    "source", ["C.all()", "C.byP()", "C.byP().reverse()", "C.where(.k == 'x')"]
+)
+def test_distinct_reads_one_entry_for_each_value(source: str) -> None:
+    store = store_with(
+        "collection C { index byP { values [.p] }\nindex byK { terms [.k]; values [desc(.p)] } }"
+    )
+    store.data("Set.sequence(0, 90).forEach(n => C.create({ k: 'x', p: ['a', 'B', null][n % 3] }))")
+
+    response = store.query(f"{source}.map(.p).distinct().toArray()")
+
+    assert ["B", "a", None] == response["data"]
+    assert 3 == response["stats"]["read_ops"]
+
+
 def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
     assert "plans" not in store.query("T.all()")["stats"]
 

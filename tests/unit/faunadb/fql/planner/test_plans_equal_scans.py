@@ -7,6 +7,7 @@ the plain scan disappears.
 import json
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import nullcontext
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -163,6 +164,9 @@ class Scenario:
         past = f"at ({self.value('.ts')})"
         reads = [".map(.id).toArray()"] * 4 + [".count()", ".first()?.id", ".last()?.id"]
         reads += [".firstWhere(d => d.b == v)?.id", ".map(d => [d.a, d.b, d.tags]).toArray()"]
+        reads += [f".map({rng.choice(PATHS)}).distinct().toArray()"] * 2 + [
+            ".groupBy(.c).toArray()"
+        ]
         read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
         forms = [source + read] * 6 + [
             f"{past} {{ {source}{read} }}",
@@ -175,7 +179,8 @@ class Scenario:
     def both(self, text: str, who: str) -> tuple[dict[str, Any], dict[str, Any]]:
         """Return the responses of the planner and of plain scans, at the same time."""
         explain = self.rng.random() < 0.3  # It turns off the block scans and counts.
-        planned = self.store.query(text, who, commit=False, hints=False, explain=explain)
+        with self.store.as_worker() if self.rng.random() < 0.6 else nullcontext():
+            planned = self.store.query(text, who, commit=False, hints=False, explain=explain)
         self.store.now_us -= 1_000_000
         with patch.object(evaluate, "IndexPlanner", Planner):
             return planned, self.store.query(text, who, commit=False)
@@ -213,7 +218,7 @@ class Scenario:
 def small_batches() -> Iterator[None]:
     """Let a few documents reach the code for large lookups."""
     with (
-        patch.multiple(reading, FIRST_ENTRIES=4, ELEMENTS_MAX=16),
+        patch.multiple(reading, FIRST_ENTRIES=4, ELEMENTS_MAX=16, SORTED_IDS_MAX=12),
         patch.object(merging, "RUN_MAX", 5),
     ):
         yield
