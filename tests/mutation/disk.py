@@ -219,6 +219,14 @@ MUTATIONS = (
         fails_with="Failed",
     ),
     Mutation(
+        name="corrupt value is returned in a block",
+        file="disk/lmdb_engine.py",
+        old='if checksums != b"".join(map(_crc_of, stored)):',
+        new="if False:",
+        test=f"{TESTS}/test_lmdb_engine.py::test_corrupt_value_is_never_returned",
+        fails_with="Failed",
+    ),
+    Mutation(
         name="search does not verify the pair that it passes",
         file="disk/lmdb_engine.py",
         old="if stored[_CRC] != _pack_crc(crc32c(below + stored[_VALUE])):",

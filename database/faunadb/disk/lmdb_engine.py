@@ -29,9 +29,11 @@ import os
 import struct
 import subprocess
 import sys
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from itertools import chain
+from operator import add, itemgetter, lt
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -43,6 +45,7 @@ from faunadb.disk.files import DirectoryFile
 from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace.blocks import BlockSource, growing_blocks
 from faunadb.store.keyspace.ports import KEY_BYTES_MAX, Reader
 
 READERS_MAX = 512
@@ -55,6 +58,7 @@ CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
+_crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
 _AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
 _pack_crc = struct.Struct("<I").pack
 
@@ -175,7 +179,7 @@ class LmdbPin:
         self._txn.abort()
 
 
-class LmdbReader:
+class LmdbReader(BlockSource):
     """A read transaction. It is a context manager and implements `Reader`."""
 
     __slots__ = ("_cursor", "_env", "_txn")
@@ -225,6 +229,11 @@ class LmdbReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         scan = _scan_backward if reverse else _scan_forward
         return scan(self._txn, start, _AFTER_ALL_KEYS if end is None else end)
+
+    def scan_blocks(
+        self, start: bytes, end: bytes | None, count: int
+    ) -> Iterator[list[tuple[bytes, bytes]]]:
+        return _scan_blocks(self._txn, start, _AFTER_ALL_KEYS if end is None else end, count)
 
 
 class LmdbBulkReader(LmdbReader):
@@ -495,6 +504,41 @@ def _scan_forward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, b
             last = key
     except _CORRUPTION_ERRORS as error:
         raise _as_corrupt(error) from error
+
+
+def _scan_blocks(
+    txn: Any, start: bytes, end: bytes, count: int
+) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Yield the pairs of `_scan_forward` in blocks, each of which is verified without a loop."""
+    try:
+        cursor = txn.cursor()
+        last, first, _ = _seek(cursor, start)
+        _verify_gap(txn, last, first)
+        if not first or first >= end:
+            return
+        has_more = cursor.next() if last else cursor.first()
+        for block in growing_blocks(cursor.iternext() if has_more else iter(()), count):
+            keys, stored = zip(*block, strict=True)
+            values = list(map(_value_of, stored))
+            checksums = struct.pack(f"<{len(keys)}I", *map(crc32c, map(add, keys, values)))
+            if checksums != b"".join(map(_crc_of, stored)):
+                raise _checksum_mismatch(_first_damaged_key(block))
+            if not all(in_order := list(map(lt, (last, *keys), keys))):
+                raise _misplaced(keys[in_order.index(False)])
+            size = bisect_left(keys, end)
+            if size < len(keys):
+                _verify_gap(txn, keys[size - 1] if size else last, keys[size])
+            if size:
+                yield list(zip(keys[:size], values, strict=False))
+            if size < len(keys):
+                return
+            last = keys[-1]
+    except _CORRUPTION_ERRORS as error:
+        raise _as_corrupt(error) from error
+
+
+def _first_damaged_key(pairs: Iterable[tuple[bytes, bytes]]) -> bytes:
+    return next(key for key, raw in pairs if raw[_CRC] != _pack_crc(crc32c(key + raw[_VALUE])))
 
 
 def _scan_backward(txn: Any, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:

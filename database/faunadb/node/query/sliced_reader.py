@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager
 from itertools import chain
 
 from faunadb.ports import Clock
-from faunadb.store.keyspace.blocks import BLOCK_PAIRS_MAX, BlockReader, take_block
+from faunadb.store.keyspace.blocks import BlockReader, BlockSource, growing_blocks
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 SLICE_S = 0.5
@@ -52,19 +52,22 @@ class SlicedReader(BlockReader):
         A scan takes the lock and reads the clock once for each block.
         """
         reader: Reader | None = None
-        rows: Iterator[tuple[bytes, bytes]] = iter(())
+        blocks: Iterator[list[tuple[bytes, bytes]]] = iter(())
         count = 1
         while True:
             with self._lock:
                 current = self._current_reader()
                 if current is not reader:
                     reader = current
-                    rows = reader.scan(start, end, reverse=reverse)
-                block = take_block(rows, count)
-            if not block:
+                    if isinstance(reader, BlockSource) and not reverse:
+                        blocks = reader.scan_blocks(start, end, count)
+                    else:
+                        blocks = growing_blocks(reader.scan(start, end, reverse=reverse), count)
+                block = next(blocks, None)
+            if block is None:
                 return
             yield block
-            count = min(2 * count, BLOCK_PAIRS_MAX)
+            count = len(block)
             if reverse:
                 end = block[-1][0]
             else:

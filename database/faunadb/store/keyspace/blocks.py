@@ -11,8 +11,8 @@ from operator import itemgetter, ne
 from faunadb.store.keyspace.keys import SUFFIX_BYTES, after, suffix
 from faunadb.store.keyspace.mvcc import DELETED, NO_TTL, SKIPS_BEFORE_SEEK, Pair, is_live
 
-BLOCK_PAIRS_MAX = 256
-BLOCK_BYTES_MAX = 64 * 1024  # The last value of a block may exceed it.
+BLOCK_PAIRS_MAX = 512
+BLOCK_BYTES_MAX = 256 * 1024  # The last value of a block may exceed it.
 key_of, value_of, tag_of = itemgetter(0), itemgetter(1), itemgetter(0)
 prefix_of, _suffix_of = itemgetter(slice(-SUFFIX_BYTES)), itemgetter(slice(-SUFFIX_BYTES, None))
 
@@ -21,8 +21,25 @@ class BlockReader:
     """The base class of a `Reader` that reads its scans in blocks."""
 
     def blocks(self, start: bytes, end: bytes | None) -> Iterator[list[Pair]]:
-        """Yield the pairs of a forward scan as results of `take_block` that double in size."""
+        """Yield the pairs of a forward scan as `growing_blocks` does."""
         raise NotImplementedError
+
+
+class BlockSource:
+    """The base class of a `Reader` that has a faster way to fill blocks than its `scan`."""
+
+    __slots__ = ()
+
+    def scan_blocks(self, start: bytes, end: bytes | None, count: int) -> Iterator[list[Pair]]:
+        """Yield the pairs of a forward scan in blocks like those of `growing_blocks`."""
+        raise NotImplementedError
+
+
+def growing_blocks(pairs: Iterator[Pair], count: int) -> Iterator[list[Pair]]:
+    """Yield `pairs` as results of `take_block` that start at `count` and double in size."""
+    while block := take_block(pairs, count):
+        yield block
+        count = min(2 * count, BLOCK_PAIRS_MAX)
 
 
 def take_block(pairs: Iterator[Pair], count: int) -> list[Pair]:

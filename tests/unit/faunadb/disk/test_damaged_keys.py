@@ -10,25 +10,29 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from itertools import product
+from itertools import chain, product
 from pathlib import Path
 
 import pytest
 
-from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.lmdb_engine import LmdbEngine, LmdbReader
 from faunadb.errors import Corrupt
-from faunadb.store.keyspace.ports import PAGE_BYTES, Reader
+from faunadb.store.keyspace.ports import PAGE_BYTES
 from fuzz.bit_flips.layout import NODE_HEADER_BYTES, Span, Target, live_spans
 
 KEYS = [b"%02d" % number for number in range(25)]
 STORED = dict.fromkeys(KEYS[1::2], bytes(900))  # four to a leaf, with a gap around each
 END = b"~"
-READS: dict[str, Callable[[Reader, bytes], object]] = {
+READS: dict[str, Callable[[LmdbReader, bytes], object]] = {
     "get": lambda reader, key: reader.get(key),
     "first": lambda reader, key: reader.first(key, END),
     "exists": lambda reader, key: reader.first(key, key + END),
     "from": lambda reader, key: next(reader.scan(key, None), None),
     "until": lambda reader, key: list(reader.scan(b"", key)),
+    "blocks-from": lambda reader, key: next(
+        chain.from_iterable(reader.scan_blocks(key, None, 3)), None
+    ),
+    "blocks-until": lambda reader, key: list(chain(*reader.scan_blocks(b"", key, 1))),
     "back-from": lambda reader, key: next(reader.scan(b"", key, reverse=True), None),
     "back-until": lambda reader, key: list(reader.scan(key, None, reverse=True)),
 }
@@ -83,7 +87,7 @@ def state(tmp_path: Path) -> State:
     return State(tmp_path)
 
 
-def answers(engine: LmdbEngine, read: Callable[[Reader, bytes], object]) -> dict[bytes, object]:
+def answers(engine: LmdbEngine, read: Callable[[LmdbReader, bytes], object]) -> dict[bytes, object]:
     """Return the answer for each key, except those that raise `Corrupt`, and close `engine`."""
     found = {}
     with engine.read() as reader:
@@ -105,7 +109,7 @@ def test_damaged_key_never_changes_an_answer(state: State, name: str) -> None:
         assert {key: expected[key] for key in found} == found, damage
 
 
-@pytest.mark.parametrize("name", ["get", "exists", "from", "back-from"])
+@pytest.mark.parametrize("name", ["get", "exists", "from", "blocks-from", "back-from"])
 def test_wrong_page_number_never_misleads_a_lookup(state: State, name: str) -> None:
     expected = answers(state.open(), READS[name])
 

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from itertools import chain, product
 from pathlib import Path
 from random import Random
 
@@ -24,6 +25,7 @@ from faunadb.disk.lmdb_engine import (
     scrub,
 )
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
 
 MAP_BYTES = 1 << 30
@@ -118,6 +120,20 @@ def test_scan_of_empty_state_returns_nothing(any_engine: LmdbEngine | SimEngine)
         assert [] == list(reader.scan(b"", b"z", reverse=True))
 
 
+@pytest.mark.parametrize("count", [1, 2, 5, 100])
+def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None:
+    with engine.write() as writer:
+        writer.put_many((bytes([n]), bytes(n * 20_000)) for n in range(2, 20, 2))
+    bounds = [b"", *(bytes([n]) for n in range(1, 21))]
+
+    with engine.read() as reader:
+        for start, end in product(bounds, [*bounds, None]):
+            blocks = list(reader.scan_blocks(start, end, count))
+
+            assert list(reader.scan(start, end)) == list(chain(*blocks))
+            assert all(sum(len(x) for _, x in block[:-1]) <= BLOCK_BYTES_MAX for block in blocks)
+
+
 def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> None:
     """Reads, scrubbing and the integrity check all raise `Corrupt` (safety rule 18)."""
     with engine.write() as writer:
@@ -137,6 +153,7 @@ def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> 
             lambda: reader.get(b"b"),
             lambda: reader.first(b"b", b"c"),
             lambda: list(reader.scan(b"", None)),
+            lambda: list(reader.scan_blocks(b"", None, 1)),
             lambda: scrub(reader, b"", 10),
         ):
             with pytest.raises(Corrupt):

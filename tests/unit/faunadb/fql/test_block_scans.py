@@ -17,6 +17,7 @@ from faunadb.model.values import Time
 from faunadb.node.query import sliced_reader
 from faunadb.server.process.system import SystemClock
 from faunadb.store import row_blocks
+from faunadb.store.keyspace import blocks as pair_blocks
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.blocks import newest_blocks
 from faunadb.store.writes.buffer import DEAD_RUN_KEYS_MIN
@@ -191,7 +192,7 @@ def test_block_scans_match_the_general_evaluator(
 ) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(row_blocks, "DECODER_FROM_ROWS", rng.choice([0, 0, 5]))
-    monkeypatch.setattr(sliced_reader, "BLOCK_PAIRS_MAX", rng.choice([3, 16, 256]))
+    monkeypatch.setattr(pair_blocks, "BLOCK_PAIRS_MAX", rng.choice([3, 16, 256]))
     monkeypatch.setattr(row_blocks, "NEARBY_IDS_MIN", 2)
     monkeypatch.setattr(blocks, "BATCH_ELEMENTS", rng.choice([4, 256]))
     # A planned lookup reads its index ahead in blocks. `planner/` compares it with a plain scan.
@@ -314,7 +315,7 @@ def test_page_of_a_filter_ends_where_the_general_evaluator_ends_it(
 def test_block_scan_stops_at_the_step_budget(large: EngineStore, block_rows: Counter[str]) -> None:
     with pytest.raises(OverBudget):
         evaluate(large, "T.where(.n < 0).count()", budget=Budget(10_000, deep=True))
-    assert block_rows["read"] < 10_000 // 20 + 256
+    assert block_rows["read"] < 10_000 // 20 + pair_blocks.BLOCK_PAIRS_MAX
 
 
 def test_expensive_function_is_left_to_the_general_evaluator(
