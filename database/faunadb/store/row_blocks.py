@@ -19,7 +19,16 @@ from faunadb.model.codec import block_decoder, decode_value, joined_array
 from faunadb.model.schema import Document
 from faunadb.model.values import Value
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.blocks import BLOCK_PAIRS_MAX, LiveBlock, Record, key_of, newest_blocks, prefix_of, take_block, value_of
+from faunadb.store.keyspace.blocks import (
+    BLOCK_PAIRS_MAX,
+    LiveBlock,
+    Record,
+    key_of,
+    newest_blocks,
+    prefix_of,
+    take_block,
+    value_of,
+)
 from faunadb.store.keyspace.mvcc import COMPRESSED, NO_VALUES, PAYLOAD_OFFSETS, Pair
 from faunadb.store.writes.buffer import Buffer
 

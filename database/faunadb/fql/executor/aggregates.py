@@ -9,6 +9,7 @@ As in SQL, aggregates ignore null. Two keys belong to one group if `order()` ran
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import filterfalse
 from operator import gt, lt
 from typing import Any
 
@@ -202,11 +203,13 @@ class DistinctValues:
     def __init__(self) -> None:
         self.values: list[Any] = []
         self._buckets: dict[Any, list[Any]] = {}
+        self._plain: set[Any] = set()  # Most of the values that have one of `_PLAIN_KEYS`.
 
     def add(self, rt: Runtime, values: Column) -> None:
         rt.charge(len(values))
         if _PLAIN_KEYS.issuperset(map(type, values)):
-            values = list(dict.fromkeys(values))
+            values = list(filterfalse(self._plain.__contains__, dict.fromkeys(values)))
+            self._plain.update(values)
         for value in values:
             bucket = self._buckets.setdefault(hash_key(rt, value), [])
             rt.charge(len(bucket))

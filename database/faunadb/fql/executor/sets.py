@@ -569,6 +569,7 @@ class OrderSet(SetValue):
         while left != 0:
             # The largest page reads one element ahead.
             count = ELEMENTS_MAX + 1 if left is None else min(left, ELEMENTS_MAX + 1)
+            cutoff.count = count if after is None else None
             found = read(None) if after is None else rows_after(read, orderings, *after[1:])
             rows = first_rows(found, orderings, count, cutoff)
             for offset, row in enumerate(rows, 1 if after is None else after[0] + 1):

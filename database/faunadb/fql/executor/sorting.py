@@ -10,7 +10,12 @@ from operator import ge, itemgetter, le
 from typing import Any
 
 from faunadb.fql.executor.blocks import Batch, batches_of
-from faunadb.fql.runtime.comparison import has_free_sort_keys, sort_candidates, sort_key
+from faunadb.fql.runtime.comparison import (
+    has_free_sort_keys,
+    ranked_sort_key,
+    sort_candidates,
+    sort_key,
+)
 from faunadb.fql.runtime.state import Runtime
 
 KEY_STEPS = 8  # Computing and comparing one sort key.
@@ -23,12 +28,23 @@ Batches = Iterable[list[Row]]
 class Cutoff:
     """The first sort `key` of the last row that a pass keeps, or None while it keeps every row.
 
-    A row is needed only if `accepts(key, its first sort key)`.
+    A row is needed only if `accepts(key, its first sort key)`. If `count` is set, the pass keeps
+    the first `count` of all rows, so one batch with more rows than that gives a key too.
     """
 
     def __init__(self, orderings: Orderings) -> None:
         self.key: Any = None
+        self.count: int | None = None
         self.accepts = le if orderings[0][1] else ge
+
+    def narrow(self, values: list[Any]) -> bool:
+        """Take `key` from more than `count` first sort values, and return whether it could."""
+        assert self.count is not None
+        key = ranked_sort_key(values, self.count - 1, descending=self.accepts is le)
+        is_better = key is not None and (self.key is None or self.accepts(self.key, key))
+        if is_better:
+            self.key = key
+        return is_better
 
 
 def ordered(rt: Runtime, items: list[Any], orderings: Orderings, at: int | None) -> list[Any]:
@@ -50,14 +66,24 @@ def keyed_rows(rt: Runtime, batches: Iterable[Batch], cutoff: Cutoff) -> Batches
     for size, columns, element in batches:
         rt.charge(size * KEY_STEPS * len(columns))
         numbers: Sequence[int] = range(size)
-        if cutoff.key is not None and all(map(has_free_sort_keys, columns)):
-            numbers = sort_candidates(columns[-1], cutoff.key, cutoff.accepts)
+        if all(map(has_free_sort_keys, columns)):
+            numbers = _candidates(columns[-1], cutoff)
         keys = [[sort_key(rt, column[n]) for n in numbers] for column in reversed(columns)]
         yield [
             row_keys + element(number)
             for number, row_keys in zip(numbers, zip(*keys, strict=True), strict=True)
             if cutoff.key is None or cutoff.accepts(cutoff.key, row_keys[0])
         ]
+
+
+def _candidates(values: list[Any], cutoff: Cutoff) -> Sequence[int]:
+    """Return the positions of at least those first sort values whose rows the pass may keep."""
+    numbers: Sequence[int] = range(len(values))
+    if cutoff.key is not None:
+        numbers = sort_candidates(values, cutoff.key, cutoff.accepts)
+    if cutoff.count is not None and len(numbers) > cutoff.count and cutoff.narrow(values):
+        numbers = sort_candidates(values, cutoff.key, cutoff.accepts)
+    return numbers
 
 
 def first_rows(batches: Batches, orderings: Orderings, count: int, cutoff: Cutoff) -> list[Row]:

@@ -14,7 +14,7 @@ from -0.0. Under `structurally_equal`, the opposite holds.
 import math
 from collections.abc import Callable, Sequence
 from itertools import compress, repeat
-from operator import gt, le, lt, not_
+from operator import attrgetter, gt, le, lt, not_
 from typing import Any
 
 from faunadb.fql.runtime.budget import STEP_BYTES
@@ -41,6 +41,7 @@ _NUMBERS = frozenset({int, Long, float})
 _NAMED = frozenset({Module, Collection})
 _SCALARS = frozenset({bool, Time, Date, TransactionTime})
 _Relation = Callable[[Runtime, Any, Any], bool]
+_nanos = attrgetter("nanos")
 
 
 def equal(rt: Runtime, left: Any, right: Any) -> bool:
@@ -255,7 +256,7 @@ _SET_RANK = 13
 def sort_key(rt: Runtime, value: Any) -> Any:
     """Return the key of `value` in the total order. Containers are keyed by their content."""
     kind = type(value)
-    if kind not in _NUMBERS and (kind is not str or len(value) > STEP_BYTES):
+    if kind not in _NUMBERS and kind is not Time and (kind is not str or len(value) > STEP_BYTES):
         charge_value(rt, value)
     return _sort_key(value)
 
@@ -263,7 +264,9 @@ def sort_key(rt: Runtime, value: Any) -> Any:
 def has_free_sort_keys(values: list[Any]) -> bool:
     """Return True only if `sort_key` charges nothing for any of `values`."""
     kinds = set(map(type, values))
-    return kinds <= _NUMBERS or (kinds == {str} and max(map(len, values)) <= STEP_BYTES)
+    if kinds == {str}:
+        return max(map(len, values)) <= STEP_BYTES
+    return kinds <= _NUMBERS or kinds == {Time}
 
 
 def sort_candidates(
@@ -275,12 +278,26 @@ def sort_candidates(
     """
     if type(values[0]) is str:
         accepted = map(accepts, repeat(bound), zip(repeat(2), map(utf16, values)))
+    elif type(values[0]) is Time:
+        if bound[0] != _RANKS[Time]:
+            return range(len(values))
+        accepted = map(accepts, repeat(bound[1].nanos), map(_nanos, values))
     elif bound[0] == 0 and not bound[1][0]:  # It is a number, and not NaN.
         rejects = gt if accepts is le else lt  # Both are false for NaN.
         accepted = map(not_, map(rejects, repeat(bound[1][1]), values))
     else:
         return range(len(values))
     return list(compress(range(len(values)), accepted))
+
+
+def ranked_sort_key(values: list[Any], rank: int, *, descending: bool) -> Any:
+    """Return the sort key that is at `rank` after sorting, or None unless all are Ints or times."""
+    kinds = set(map(type, values))
+    if kinds not in ({int}, {Time}):
+        return None
+    return _sort_key(
+        sorted(values, key=_nanos if Time in kinds else None, reverse=descending)[rank]
+    )
 
 
 def _sort_key(value: Any) -> Any:

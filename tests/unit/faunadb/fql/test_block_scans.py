@@ -113,6 +113,7 @@ def random_query(rng: random.Random, times: list[str]) -> tuple[str, bool]:
         f"({found} {{ i, s, k: .o?.a }}).toArray()",
         f"{found}.order({rng.choice(['asc', 'desc'])}({first})).take(3).map(.id).toArray()",
         f"{found}.order(desc({first}), {second}).take(4).map(.id).toArray()",
+        f"{found}.order({rng.choice(['.when', 'desc(.when)', '.i'])}, {second}).first()?.id",
         f"{found}.map({first}).order().first()",
         f"{found}.map({first}).distinct().toArray()",
         f"{found}.max({first})",
