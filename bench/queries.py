@@ -1,37 +1,45 @@
 """Benchmark of the server CPU time of ordinary queries on one member.
 
-    make bench NAME=queries ARGS="[--users 100000] [--tickets 1000000] [--jobs 20000]"
+    make bench NAME=queries ARGS="[--users 100000] [--tickets 1000000] [--results FILE]"
 
 It measures scans, sorts and reports on a collection of users, an emptied queue, and a help desk.
-The member has a memory limit of 1 GiB unless `--no-memory-limit` is given. Each query runs with the
-drivers' default timeout, and is printed as one line of JSON with its median CPU and elapsed time.
-The exit status is 1 if a query failed. `bench.compare` has the figures of other databases.
+The data is loaded first. The member then restarts with an empty page cache and, unless
+`--no-memory-limit` is given, a memory limit of 1 GiB. Each query runs with the drivers' default
+timeout. The exit status is 1 if a query failed. `bench.sizing_report` writes the results into the
+manual, and `bench.compare` has the figures of other databases.
 """
 
 import argparse
 import itertools
 import json
+import os
 import random
+import signal
 import statistics
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 
+from bench.compare import results
 from bench.compare.measure import cpu_s
 
-from support.process.cluster import MemberProcess, cluster
+from support.process.cluster import Cluster, MemberProcess, cluster
 from support.process.memory_limit import memory_limit
 
+RESULT = Path(__file__).parent / "results" / "queries.json"
 MEMORY_BYTES = 1 << 30
 DRIVER_TIMEOUT_MS = 5000
 LOAD_TIMEOUT_S = 120
-BATCH = 500  # documents per transaction
+BATCH = 1000  # documents per transaction
 SAMPLE_S = 0.25  # A fast query is repeated for this long in each sample.
 CUSTOMERS = 5000
-SYLLABLES = ("ba", "ke", "li", "mo", "nu", "ra", "se", "ti")
-WORDS = ["".join(parts) for parts in itertools.product(SYLLABLES, repeat=4)]
+COMMON_WORDS = """printer login invoice refund password network error crash slow screen email export
+payment account upgrade backup report mobile timeout licence""".split()  # noqa: SIM905
+SYLLABLES = ("ka", "lo", "mi", "ra", "te", "su", "vo", "ne", "pi", "da")
+WORDS = COMMON_WORDS + ["".join(parts) for parts in itertools.product(SYLLABLES, repeat=4)][:5000]
 WEIGHTS = list(itertools.accumulate(1 / (rank + 5) for rank in range(len(WORDS))))
 RARE_WORD = WORDS[-1]
 
@@ -42,37 +50,52 @@ Collection.create({name: "Customer"})
 Collection.create({name: "Ticket", indexes: {
   byStatus: {terms: [{field: ".status"}], values: [{field: ".created", order: "desc"}]},
   byCustomer: {terms: [{field: ".customer"}]},
+  byTag: {terms: [{field: ".tags", mva: true}]},
+  byProduct: {values: [{field: ".product"}]},
   search: {text: [{field: ".title"}]},
 }})
 """
 CREATE_TICKET = """Ticket.create(Object.assign(row, {
   customer: Customer.byId(row.customer), created: Time.epoch(row.created, "seconds")
 }))"""
+REPORT = "groupBy(.product, {minutes: Set.sum(.minutes)}).toArray()"
 QUERIES = {
-    "index lookup": 'User.byEmail("last@example.org").first()',
-    "where on an indexed field": 'User.where(.email == "last@example.org").first()',
-    "count": "User.all().count()",
-    "filtered count": "User.where(.age > 60 && .balance < 50000).count()",
-    "filtered scan": "User.where(.balance < 1100).pageSize(16000) { email, balance }",
-    "top 10": "User.all().order(desc(.balance)).take(10) { email, balance }",
-    "sum by 200 groups": "User.all().groupBy(.city, {total: Set.sum(.balance)}).toArray()",
-    "200 distinct values": "User.all().map(.city).distinct().toArray()",
-    "emptied queue": 'Job.byState("waiting").first()',
-    "help desk: page of an index": 'Ticket.byStatus("open") { title }',
-    "help desk: filtered list": (
+    "Users: index lookup": 'User.byEmail("last@example.org").first()',
+    "Users: `where` on the indexed field": 'User.where(.email == "last@example.org").first()',
+    "Users: count": "User.all().count()",
+    "Users: filtered count": "User.where(.age > 60 && .balance < 50000).count()",
+    "Users: filtered scan": "User.where(.balance < 1100).pageSize(16000) { email, balance }",
+    "Users: top 10": "User.all().order(desc(.balance)).take(10) { email, balance }",
+    "Users: sum by 200 groups": "User.all().groupBy(.city, {total: Set.sum(.balance)}).toArray()",
+    "Users: 200 distinct values": "User.all().map(.city).distinct().toArray()",
+    "Emptied queue: read": 'Job.byState("waiting").first()',
+    "Emptied queue: write": 'Job.byState("waiting").first()?.update({state: "done"})',
+    "Tickets: page of an index": 'Ticket.byStatus("open") { title }',
+    "Tickets: 25 from an index": 'Ticket.byStatus("open").take(25).toArray()',
+    "Tickets: 25 with `where` and `order`": (
+        'Ticket.where(.status == "open").order(desc(.created)).take(25).toArray()'
+    ),
+    "Tickets: filtered list": (
         'Ticket.where(.status == "open" && .priority >= 4).order(desc(.created)) { title }'
     ),
-    "help desk: search for a rare word": f'Ticket.search("{RARE_WORD}") {{ title }}',
-    "help desk: report by product": (
-        "Ticket.all().groupBy(.product, {minutes: Set.sum(.minutes)}).toArray()"
+    "Tickets: search for a rare word": f'Ticket.search("{RARE_WORD}") {{ title }}',
+    "Tickets: search for a rare and a common word": (
+        f'Ticket.search("{RARE_WORD} printer") {{ title }}'
     ),
-    "help desk: distinct products": "Ticket.all().map(.product).distinct().toArray()",
+    "Tickets: distinct products": "Ticket.all().map(.product).distinct().toArray()",
+    "Tickets: report by product": f"Ticket.all().{REPORT}",
+    "Tickets: report on the open 20%": f'Ticket.where(.status == "open").{REPORT}',
+    "Tickets: report on the closed 70%": f'Ticket.where(.status == "closed").{REPORT}',
+    "Tickets: filtered count in an index": 'Ticket.byStatus("open").where(.priority >= 4).count()',
+    "Tickets: list without an index": "Ticket.where(.priority >= 4).order(.minutes).take(25)",
 }
-RATIOS = [
-    ("where on an indexed field", "index lookup"),
-    ("sum by 200 groups", "filtered count"),
-    ("help desk: search for a rare word", "help desk: page of an index"),
-]
+RATIOS = {
+    "Users: `where` on the indexed field": "Users: index lookup",
+    "Users: sum by 200 groups": "Users: filtered count",
+    "Tickets: 25 with `where` and `order`": "Tickets: 25 from an index",
+    "Tickets: search for a rare word": "Tickets: page of an index",
+    "Tickets: search for a rare and a common word": "Tickets: page of an index",
+}
 
 
 def main() -> None:
@@ -84,22 +107,49 @@ def main() -> None:
     parser.add_argument("--jobs", type=int, default=20_000, help="jobs that have left the queue")
     parser.add_argument("--samples", type=int, default=5)
     parser.add_argument("--no-memory-limit", action="store_true", help="run without a cgroup")
+    parser.add_argument("--results", type=Path, default=RESULT, help="the result file")
     options = parser.parse_args()
     with ExitStack() as stack:
-        programs = {}
-        if not options.no_memory_limit:
-            programs[1] = stack.enter_context(memory_limit(MEMORY_BYTES)).program
-        member = stack.enter_context(cluster(1, programs=programs)).leader()
+        limit = None if options.no_memory_limit else stack.enter_context(memory_limit(MEMORY_BYTES))
+        members = stack.enter_context(cluster(1))
+        member = members.leader()
         fill(member, options)
-        results = {}
-        for name, text in QUERIES.items():
-            results[name] = measure(member, text, options.samples)
-            print(json.dumps({"query": name, **results[name]}), flush=True)
-    for name, base in RATIOS:
-        if "error" not in results[name] | results[base]:
-            ratio = round(results[name]["cpu_ms"] / results[base]["cpu_ms"], 2)
-            print(json.dumps({"query": name, "against": base, "cpu_ratio": ratio}))
-    sys.exit(any("error" in result for result in results.values()))
+        member.program = member.program if limit is None else limit.program
+        has_failed = measure_all(members, options)
+    sys.exit(has_failed)
+
+
+def measure_all(members: Cluster, options: argparse.Namespace) -> bool:
+    """Restart the member, measure each query and save the results. Return whether one failed."""
+    (member,) = members.members
+    member.signal(signal.SIGTERM)
+    member.exit_code(LOAD_TIMEOUT_S)
+    for path in filter(Path.is_file, member.data_dir.rglob("*")):
+        with path.open("rb") as file:  # Cached pages would not count toward the memory limit.
+            os.fsync(file.fileno())
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    member.start()
+    write(members.leader(), {"query": "Set.sequence(0, 10000).count()"})  # Start a worker.
+    queries: dict[str, Any] = {}
+    for name, text in QUERIES.items():
+        found = queries[name] = measure(member, text, options.samples)
+        if "cpu_ms" in found and "cpu_ms" in queries.get(RATIOS.get(name, ""), ()):
+            found["against"] = RATIOS[name]
+            found["cpu_ratio"] = round(found["cpu_ms"] / queries[RATIOS[name]]["cpu_ms"], 2)
+        print(json.dumps({"query": name, **found}), flush=True)
+    run = {
+        "date": results.now(),
+        "commit": results.commit_of(results.ROOT),
+        "users": options.users,
+        "tickets": options.tickets,
+        "jobs": options.jobs,
+        "memory_mib": None if options.no_memory_limit else MEMORY_BYTES >> 20,
+        "processors": os.cpu_count(),
+        "load_average_1_min": round(os.getloadavg()[0], 1),
+        "queries": queries,
+    }
+    options.results.write_text(json.dumps(run, indent=1) + "\n")
+    return any("error" in found for found in queries.values())
 
 
 def user(number: int) -> dict[str, Any]:
@@ -117,15 +167,15 @@ def ticket(number: int) -> dict[str, Any]:
     """Return a ticket whose words follow Zipf's law. `created` is in seconds since 1970."""
     rng = random.Random(number)
     return {
-        "title": " ".join(rng.choices(WORDS, cum_weights=WEIGHTS, k=5)),
-        "body": " ".join(rng.choices(WORDS, cum_weights=WEIGHTS, k=30)),
+        "title": " ".join(rng.choices(WORDS, cum_weights=WEIGHTS, k=5)).capitalize(),
+        "body": " ".join(rng.choices(WORDS, cum_weights=WEIGHTS, k=30)) + ".",
         "status": rng.choices(["open", "pending", "closed"], [2, 1, 7])[0],
         "priority": rng.randint(1, 5),
         "product": f"P{rng.randint(1, 40):02}",
-        "tags": rng.sample(WORDS[:20], 2),
+        "tags": rng.sample(COMMON_WORDS, 2),
         "customer": rng.randint(1, CUSTOMERS),
         "minutes": rng.randint(1, 600),
-        "created": 1_700_000_000 + 60 * number,
+        "created": 1_700_000_000 + 600 * number,
     }
 
 
@@ -159,20 +209,26 @@ def write(member: MemberProcess, request: dict[str, Any]) -> None:
 
 
 def measure(member: MemberProcess, text: str, samples: int) -> dict[str, Any]:
-    """Return the median times of a query after one run to warm up, or its first error."""
+    """Return the time of the first run of a query, and the medians of later runs or their error.
+
+    The first run reads from the disk whatever the earlier queries have not, and has a long timeout.
+    """
+    start_s = time.monotonic()
+    member.query(text, LOAD_TIMEOUT_S, {"x-query-timeout-ms": f"{LOAD_TIMEOUT_S}000"})
+    first = {"first_ms": round((time.monotonic() - start_s) * 1000, 1)}
     headers = {"x-query-timeout-ms": str(DRIVER_TIMEOUT_MS)}
     cpu_ms, elapsed_ms = [], []
-    for _ in range(1 + samples):
+    for _ in range(samples):
         runs, start_cpu_s, start_s = 0, cpu_s(member.pid), time.monotonic()
         while not runs or time.monotonic() - start_s < SAMPLE_S:
             response, runs = member.query(text, LOAD_TIMEOUT_S, headers), runs + 1
             if response.status != 200:
-                return {"error": response.body["error"]["code"]}
+                return first | {"error": response.body["error"]["code"]}
         elapsed_ms.append((time.monotonic() - start_s) * 1000 / runs)
         cpu_ms.append((cpu_s(member.pid) - start_cpu_s) * 1000 / runs)
-    return {
-        "cpu_ms": round(statistics.median(cpu_ms[1:]), 3),
-        "elapsed_ms": round(statistics.median(elapsed_ms[1:]), 3),
+    return first | {
+        "cpu_ms": round(statistics.median(cpu_ms), 3),
+        "elapsed_ms": round(statistics.median(elapsed_ms), 3),
     }
 
 
