@@ -29,7 +29,20 @@ from faunadb.fql.executor.cursor_authors import CursorAuthors, encode_author, en
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
 from faunadb.fql.executor.search import SearchSet
-from faunadb.fql.executor.sets import SETS, AllSet, IndexSet, freeze_order
+from faunadb.fql.executor.sets import (
+    SETS,
+    AllSet,
+    ArraySet,
+    DistinctSet,
+    GroupSet,
+    IndexSet,
+    OrderSet,
+    ReverseSet,
+    TakeSet,
+    head,
+    parts_of,
+    read_all,
+)
 from faunadb.fql.runtime.authorization import snapshot_privileges
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
@@ -37,6 +50,7 @@ from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.registry import GLOBALS
 from faunadb.fql.runtime.sizes import charge_value
 from faunadb.fql.runtime.state import (
+    ELEMENTS_MAX,
     PAGE_SIZE_MAX,
     SERVER_ROLES,
     BoundMethod,
@@ -364,3 +378,31 @@ class _Decoder:
             if source.definition(self._rt) is None:
                 raise invalid_cursor()
         return source
+
+
+def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
+    """Return an equivalent set in which the sorted and reversed parts are read into arrays.
+
+    Their positions are offsets, which would point to other elements if the next page were sorted
+    again at a later snapshot. A sorted set of more than 16,000 elements stays as it is, and resumes
+    after the sort keys in its position, as an index does.
+    """
+    if isinstance(source, OrderSet):
+        items = [item for item, _ in head(source, ELEMENTS_MAX + 1).elements(rt, None)]
+        return ArraySet(items, source.size) if len(items) <= ELEMENTS_MAX else source
+    if isinstance(source, DistinctSet | GroupSet | ReverseSet):
+        return ArraySet(read_all(rt, source), source.size)
+    if isinstance(source, TakeSet):
+        source = replace(source, source=head(source.source, source.limit))
+    rt.charge(1)
+    parts = {name: freeze_order(rt, part) for name, part in parts_of(source).items()}
+    return replace(source, **parts) if parts else source  # type: ignore[type-var]
+
+
+def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
+    """Return the result of `freeze_order` as of the timestamp `at`."""
+    saved, rt.base_at = rt.base_at, at
+    try:
+        return freeze_order(rt, source)
+    finally:
+        rt.base_at = saved

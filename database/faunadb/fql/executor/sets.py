@@ -271,7 +271,7 @@ class ArraySet(SetValue):
     at: int | None = None
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        start = after[0] if type(after) is list else after  # See `freeze_order`.
+        start = after[0] if type(after) is list else after  # See `cursors.freeze_order`.
         for offset in range(start or 0, len(self.items)):
             rt.charge(1)
             yield self.items[offset], offset + 1
@@ -789,31 +789,3 @@ _PAGINATORS: dict[type[SetValue], Callable[[Runtime, Any, int, Any], Page]] = {
     ConcatSet: _paginate_concat,
     FlatMapSet: _paginate_flat_map,
 }
-
-
-def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
-    """Return an equivalent set in which the sorted and reversed parts are read into arrays.
-
-    Their positions are offsets, which would point to other elements if the next page were sorted
-    again at a later snapshot. A sorted set of more than 16,000 elements stays as it is, and resumes
-    after the sort keys in its position, as an index does.
-    """
-    if isinstance(source, OrderSet):
-        items = [item for item, _ in head(source, ELEMENTS_MAX + 1).elements(rt, None)]
-        return ArraySet(items, source.size) if len(items) <= ELEMENTS_MAX else source
-    if isinstance(source, DistinctSet | GroupSet | ReverseSet):
-        return ArraySet(read_all(rt, source), source.size)
-    if isinstance(source, TakeSet):
-        source = replace(source, source=head(source.source, source.limit))
-    rt.charge(1)
-    parts = {name: freeze_order(rt, part) for name, part in parts_of(source).items()}
-    return replace(source, **parts) if parts else source  # type: ignore[type-var]
-
-
-def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
-    """Return the result of `freeze_order` as of the timestamp `at`."""
-    saved, rt.base_at = rt.base_at, at
-    try:
-        return freeze_order(rt, source)
-    finally:
-        rt.base_at = saved

@@ -13,7 +13,12 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.cursor_authors import without_unreadable
-from faunadb.fql.executor.cursors import DecodedCursor, decode_cursor, encode_cursor
+from faunadb.fql.executor.cursors import (
+    DecodedCursor,
+    decode_cursor,
+    encode_cursor,
+    freeze_order_at,
+)
 from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
@@ -30,7 +35,6 @@ from faunadb.fql.executor.sets import (
     SingleSet,
     TakeSet,
     WhereSet,
-    freeze_order_at,
     head,
     iterate,
     page,
