@@ -50,6 +50,11 @@ class Path(msgspec.Struct, frozen=True):
     parts: tuple[str | int, ...]
     mva: bool = False  # Multi-value attribute: each array element, at any depth, gets an entry.
 
+    @property
+    def can_be_irregular(self) -> bool:
+        """Whether a query may read another value at this path than an index does."""
+        return (self.mva or len(self.parts) > 1) and int not in map(type, self.parts)
+
 
 class IndexValue(msgspec.Struct, frozen=True):
     """A field that an index covers and sorts by."""
@@ -87,6 +92,7 @@ class IndexDefinition(msgspec.Struct, frozen=True, dict=True):
     text: TextFields | None = None  # Set for a text index, which has neither terms nor values.
     analyzer: str = ""  # The `analyzer_version` of the entries of a text index.
     is_outdated: bool = False  # True if another collation version sorted its values.
+    has_marks: bool = False  # True if it marks irregular documents (`store/indexes/marks.py`).
 
     def is_complete_at(self, ts: int) -> bool:
         """Return whether it can be read, and stores the entries of every document of that time."""

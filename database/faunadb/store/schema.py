@@ -301,6 +301,7 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
         text=shape.text,
         analyzer=backing.get("analyzer", ""),
         is_outdated=bool(shape.values) and backing["collation"] != COLLATION_VERSION,
+        has_marks=backing.get("marks", False),
     )
 
 
@@ -340,6 +341,7 @@ def shapes(data: Fields) -> list[Shape]:
 
 def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, Any]:
     """Return the `$backing` item for a new index."""
+    has_marks = not shape.text and any(path.can_be_irregular for path in shape.paths)
     return {
         "id": index_id,
         "shape": shape.key,
@@ -347,6 +349,7 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
         "collation": COLLATION_VERSION,
         "since": TRANSACTION_TIME,
         **({"analyzer": shape.analyzer} if shape.text else {}),
+        **({"marks": True} if has_marks else {}),
     }
 
 

@@ -292,7 +292,7 @@ class QueryView:
         self,
         index: IndexDefinition,
         coll: int,
-        terms: Sequence[Value],
+        terms: Sequence[Value] | None,
         *,
         lower: Bound | None = None,
         upper: Bound | None = None,
@@ -303,7 +303,12 @@ class QueryView:
         """Return the index entries with exactly these terms, in index order or reversed.
 
         `charge` is called for each entry with a truncated key, which must be sorted in memory.
+        If `terms` is None, return the marks of the index instead.
         """
+        if terms is None:
+            head = keys.marks_prefix(self.schema.scope, index.id)
+            past = self._historical_ts(at, coll)
+            return IndexRows(self._live(head, keys.successor(head), reverse=False, past=past))
         assert len(terms) == len(index.terms)
         check_collation(index)
         if terms and terms.count(None) == len(terms):

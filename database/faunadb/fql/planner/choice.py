@@ -19,14 +19,10 @@ LOOKUPS_MAX = 256  # The index lookups that one set merges.
 
 
 class OneOf(msgspec.Struct, frozen=True, gc=False):
-    """A field that holds one of the stored `values`, or an array with one of them if `path.mva`.
-
-    If `is_exact`, every document that an index on `path` has for them satisfies the condition.
-    """
+    """A field that holds one of the stored `values`, or an array with one of them if `path.mva`."""
 
     path: Path
     values: tuple[Value, ...]
-    is_exact: bool = True
 
 
 class Between(msgspec.Struct, frozen=True, gc=False):
@@ -97,7 +93,7 @@ def _plan(
         return None  # A document would have several entries.
     terms = tuple(product(*[one.values for one in used]))
     prefix, lower, upper = bounds(index, constraints)
-    is_exact = all(one in used and isinstance(one, OneOf) and one.is_exact for one in constraints)
+    is_exact = len(set(map(id, used))) == len(constraints)
     is_exact &= all(one.path == path for one, path in zip(used, index.terms, strict=True))
     backward = direction(index.values[len(prefix) :], order)
     return Plan(index, terms, prefix, lower, upper, is_exact, backward)

@@ -23,6 +23,7 @@ from faunadb.fql.syntax.simple import (
     Term,
     conjuncts,
 )
+from faunadb.model.schema import Path
 
 CONDITIONS_MAX = 16  # For one predicate. The others only filter the documents that are found.
 Relation = Literal["equals", "is in", "includes", "above", "below"]
@@ -52,7 +53,7 @@ class Condition(msgspec.Struct, frozen=True, gc=False):
     "above" and "below" include their bound, so they may accept more than the predicate does.
     """
 
-    path: FieldPath
+    path: Path  # It is `mva` for "includes".
     relation: Relation
     operands: tuple[Term, ...]
 
@@ -88,7 +89,8 @@ def _condition(term: Term, parameter: str) -> Condition | None:
         case _:
             return None
     is_usable = bool(path.names) and _is_fixed(operand, parameter)
-    return Condition(path, relation, (operand,)) if is_usable else None
+    stored = Path(path.names, mva=relation == "includes")
+    return Condition(stored, relation, (operand,)) if is_usable else None
 
 
 def _any_of(alternatives: list[Condition | None]) -> Condition | None:

@@ -14,7 +14,6 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.member_access import get_member, resolve_callee
 from faunadb.fql.planner.choice import LOOKUPS_MAX, Between, Constraint, OneOf
 from faunadb.fql.planner.conditions import Condition
-from faunadb.fql.planner.fields import Fields
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.documents import exists
@@ -31,7 +30,6 @@ from faunadb.fql.syntax.simple import (
     placeholder_name,
 )
 from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.schema import Path
 from faunadb.model.values import Date, Long, Ref, Time, Uuid, Value, replace_surrogates
 
 _EXACT_DOUBLES_MAX = 2**53  # From here on, several integers equal the same Double.
@@ -92,9 +90,7 @@ def _evaluate(rt: Runtime, function: Lambda, term: Term) -> Any:
     return None
 
 
-def constraint_of(
-    rt: Runtime, condition: Condition, values: Sequence[Any], fields: Fields
-) -> Constraint | None:
+def constraint_of(rt: Runtime, condition: Condition, values: Sequence[Any]) -> Constraint | None:
     """Return the constraint on stored values that `condition` implies, or None."""
     path, relation = condition.path, condition.relation
     if relation in ("above", "below"):
@@ -102,7 +98,7 @@ def constraint_of(
         if (ends := _RANGES.get(type(bound))) is None:
             return None
         low, high = (bound, ends[1]) if relation == "above" else (ends[0], bound)
-        return Between(Path(path.names), low, high)
+        return Between(path, low, high)
     if len(values) > LOOKUPS_MAX:
         return None
     stored: dict[Any, Value] = {}
@@ -113,11 +109,7 @@ def constraint_of(
             return None
         for match in matches:
             stored[type(match), repr(match) if type(match) is float else match] = match
-    if relation != "includes":
-        return OneOf(Path(path.names), tuple(stored.values()))
-    if type(values[0]) is str and not fields.is_array(path):
-        return None
-    return OneOf(Path(path.names, mva=True), tuple(stored.values()), fields.is_flat_array(path))
+    return OneOf(path, tuple(stored.values()))
 
 
 def stored_matches(value: Any, *, is_structural: bool) -> tuple[Value, ...]:

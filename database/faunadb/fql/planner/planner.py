@@ -184,7 +184,7 @@ class _Selection:
         self._rt, self._coll, self.base, self._filters = rt, coll, base, filters
         self._at, self._reader = read_time(rt, base.at), rt.context_for(base.author)
         self._ts = rt.view.snapshot_ts if self._at is None else self._at
-        self._fields = Fields(coll, are_typed=self._ts >= rt.schema.version)
+        self._fields = Fields(rt, coll, self._reader, self._at)
         # An index holds a pending `TransactionTime` as a time, but it is not one in a query.
         self._is_written = ("documents", coll.id) in rt.changed
         self._is_complete = True  # Whether the constraints express all that the filters test.
@@ -282,7 +282,7 @@ class _Selection:
         if self._is_written or not self._sees_index(function, at):
             return False
         term = function.code.term
-        return isinstance(term, FieldPath) and self._fields.is_stored(term, may_fail=False)
+        return isinstance(term, FieldPath) and self._fields.is_stored(Path(term.names))
 
     def _on_index_chosen(self) -> None:
         if self._rt.hints is not None and self._filters:
@@ -360,9 +360,9 @@ class _Selection:
         if not conditions.are_complete:
             yield None
         for condition in conditions.items:
-            is_id = condition.path.names == ("id",) and condition.relation == "equals"
+            is_id = condition.path.parts == ("id",) and condition.relation == "equals"
             values = None
-            is_useful = condition.path.names in self._coll.indexed_paths or rt.hints is not None
+            is_useful = condition.path.parts in self._coll.indexed_paths or rt.hints is not None
             if is_id or (is_useful and self._fields.is_stored(condition.path)):
                 values = rt.run_as(self._reader, operand_values, rt, function, condition, source.at)
             if values is None or (self._is_written and Time in map(type, values[:LOOKUPS_MAX])):
@@ -372,4 +372,4 @@ class _Selection:
                 self._id = self._id if doc_id is MISMATCH else doc_id
                 yield None
             else:
-                yield constraint_of(rt, condition, values, self._fields)
+                yield constraint_of(rt, condition, values)

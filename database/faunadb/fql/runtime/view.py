@@ -272,7 +272,7 @@ class View(Protocol):
         self,
         index: IndexDefinition,
         coll: int,
-        terms: Sequence[Value],
+        terms: Sequence[Value] | None,
         *,
         lower: Bound | None = None,
         upper: Bound | None = None,
@@ -284,6 +284,8 @@ class View(Protocol):
 
         `lower` and `upper` refer to index order even if `reverse` is set. `charge` is called for
         each entry that must be sorted in memory, so that the caller can account for the work.
+
+        If `terms` is None, return the marks of an index that is complete at `at`, without values.
         """
         ...
 

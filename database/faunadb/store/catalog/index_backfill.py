@@ -132,7 +132,8 @@ def _entry_source(
     """Return a function that computes the entries of a row, decoding as little of it as it can."""
     names = index.field_names or ()
     decodable = {name for name in names if name.isidentifier()}
-    if not names or len(decodable) < len(names) or index.id in context.coll.computed_index_ids:
+    needs_document = index.has_marks or index.id in context.coll.computed_index_ids
+    if not names or len(decodable) < len(names) or needs_document:
         return lambda _, row: compute_entries(context, index, rows.document(row))
     decode = rows.decoder(names)
     return lambda doc_id, row: entries_for(

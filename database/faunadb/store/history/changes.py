@@ -81,7 +81,7 @@ def document_key_range(scope: int, coll: int, doc_id: int) -> KeyRange:
 
 def terms_key_range(head: bytes) -> KeyRange:
     """Return the range of the index entries that start with `head`, a `keys.terms_prefix`."""
-    return KeyRange(head, keys.successor(head))
+    return KeyRange(*keys.terms_range(head))
 
 
 def changes_since(

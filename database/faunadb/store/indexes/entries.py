@@ -3,7 +3,7 @@
 A document has one entry for each distinct combination of its terms and values, except for
 combinations in which every term is null. A multi-value (`mva`) path contributes each element of its
 array, and of the arrays nested in it. An index without terms contains every document.
-The entries of a text index are described in `text.py`.
+The entries of a text index are described in `text.py`, and marks in `marks.py`.
 
 The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
 timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
@@ -26,6 +26,7 @@ from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition
 from faunadb.model.values import TRANSACTION_TIME, Date, Ref, Time, Value, flattened, resolved
 from faunadb.model.words import analyzer_version
 from faunadb.store.indexes import text
+from faunadb.store.indexes.marks import is_irregular
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
@@ -158,7 +159,7 @@ def affected_indexes(
 def compute_entries(
     context: IndexContext, index: IndexDefinition, document: Document
 ) -> dict[bytes, Entry]:
-    """Return a document's entries in `index`, by key prefix.
+    """Return a document's entries in `index`, and its mark if it needs one, by key prefix.
 
     Raises `invalid_request` if there are too many entries or one is too large.
     """
@@ -166,13 +167,17 @@ def compute_entries(
         row = [_value_at(context, path.parts, document) for path in index.paths]
     else:
         row = [*map(document.data.get, names)]
-    return entries_for(context, index, row, document.id, document.ttl)
+    found = entries_for(context, index, row, document.id, document.ttl)
+    if index.has_marks and is_irregular(context.coll, index, document.data):
+        mark = keys.entry_prefix(keys.marks_prefix(context.scope, index.id), b"", document.id)
+        found[mark] = Entry(encode_version([], document.ttl), None)
+    return found
 
 
 def entries_for(
     context: IndexContext, index: IndexDefinition, row: list[Value], doc_id: int, ttl: Time | None
 ) -> dict[bytes, Entry]:
-    """Return the result of `compute_entries` for a document that has `row` at `index.paths`."""
+    """Return the entries, but not the mark, of a document that has `row` at `index.paths`."""
     if index.text is not None:
         return _text_entries(context, index, row, doc_id, ttl)
     if len(row) > _UNCHARGED_COLUMNS_MAX:  # Every path can lead to the same large value.

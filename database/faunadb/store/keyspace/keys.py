@@ -6,6 +6,7 @@
     s scope  ~ts                                         a schema change at ts
     d scope coll  doc id (u64)  ~ts                      a version of a document
     i scope index [terms (16)] values  doc id (u64) ~ts  a version of an index entry
+    i scope index 0 (16)  doc id (u64) ~ts               a version of a mark (`indexes/marks.py`)
 
 Numbers are big endian. `scope` (the database number), `coll` and `index` take four bytes each.
 `~ts` is the complement of the transaction's timestamp, so the newest version sorts first. The part
@@ -92,6 +93,16 @@ def terms_prefix(scope: int, index: int, terms: Sequence[Value]) -> bytes:
     """Return the common prefix of all index entries with exactly these terms."""
     head = index_prefix(scope, index)
     return head + digest(encoded_terms(terms)) if terms else head
+
+
+def terms_range(head: bytes) -> tuple[bytes, bytes]:
+    """Return the [start, end) range of the entries that begin with `head`, a `terms_prefix`."""
+    return head + b"\x01" if len(head) == HEAD_BYTES else head, successor(head)  # After the marks.
+
+
+def marks_prefix(scope: int, index: int) -> bytes:
+    """Return the common prefix of the marks of an index. No sort key begins with a zero byte."""
+    return index_prefix(scope, index) + bytes(HASH_BYTES)
 
 
 def encoded_terms(terms: Sequence[Value]) -> bytes:

@@ -55,7 +55,7 @@ def index_range(
 ) -> IndexRange:
     """Return the range between two bounds within `head`, a `keys.terms_prefix`."""
     lower, upper = _clamp_ids(lower, upper)
-    start, end, first, last = head, keys.successor(head), b"", _LAST
+    (start, end), first, last = keys.terms_range(head), b"", _LAST
     if lower is not None and (lower.values or lower.id is not None):
         key, first = _position(index, lower, upper=False, beyond=lower.exclusive)
         start = head + (key[: keys.VALUES_PREFIX_BYTES] if _is_truncated(key) else first)

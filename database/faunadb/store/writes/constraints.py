@@ -33,6 +33,8 @@ def check_unique(
     failures: list[ConstraintFailure] = []
     for index, entries in prefixes:
         for prefix in entries:
+            if index.has_marks and prefix.startswith(keys.marks_prefix(buffer.scope, index.id)):
+                continue
             # An earlier write of this query may have released the entry.
             if prefix in stored and mvcc.is_live(
                 buffer.own.get(prefix, stored[prefix]).raw, buffer.ts

@@ -10,7 +10,8 @@ equality:
   - ['T.where(.a == 1).where(.b == 2)', index T.byAB]
   - ['T.where(.a == 1 && .b == 2 && .u == 3)', 'index T.unique [.u]']
   - ['T.where(.o.x == 1)', index T.byX]
-  - ['T.where(.list.includes(1))', index T.byList]
+  - ['T.where(.loose?.x == 1)', index T.byLoose]
+  - ['T.where(.list.includes("x"))', index T.byList]
   - ['T.where(.n == "x")', index T.byN]
 ranges and order:
   - ['T.where(.n > Time.now().subtract(1, "day"))', index T.byN]
@@ -32,6 +33,4 @@ no index:
   - ['T.where(d => d.a == d!.b)', scan T]
   - ['T.where(.a == 1 || .b == 2)', scan T]
   - ['T.where(.n > "x")', scan T]
-  - ['T.where(.loose?.x == 1)', scan T]
-  - ['T.where(.list.includes("x"))', scan T]
   - ['T.where(.computed == 1)', scan T]

@@ -109,6 +109,47 @@ def test_distinct_reads_one_entry_for_each_value(source: str) -> None:
     assert 3 == response["stats"]["read_ops"]
 
 
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ("tags: 'banana'", "C.where(.tags.includes('a'))"),
+        ("tags: [['a']]", "C.where(.tags.includes('a'))"),
+        ("o: R.create({ x: 1 })", "C.where(.o.x == 1)"),
+        ("p: R.create({ y: 1 })", "C.where(.p.y > 0)"),
+        ("p: R.create({ y: 1 })", "C.all().order(.p.y)"),
+        ("p: null", "C.all().order(.p?.y)"),
+    ],
+)
+def test_index_is_not_used_while_a_readable_document_is_irregular(fields: str, text: str) -> None:
+    store = store_with("""
+        collection R {}
+        collection C {
+          unique [mva(.tags)]
+          index byX { terms [.o.x] }
+          index byY { values [.p.y] }
+        }
+        role Even { privileges C { read { predicate (d => d.id == 2) } } }""")
+    regular = "{ id: id, tags: [], o: { x: 0 }, p: { y: 0 } }"
+    create = f"[1, 3].forEach(id => C.create(Object.assign({regular}, {{ {fields} }})))"
+    store.data(create.replace("['a']", "['a' + id]").replace("'banana'", "'banana' + id"))
+
+    assert "scan" in [plan["operation"] for plan in plans(store, text)]
+    assert ["index"] == [plan["operation"] for plan in plans(store, text, "@role/Even")]
+    assert 2 == store.data("C.byY().count()")
+    store.data("C.all().forEach(.delete())")
+    assert ["index"] == [plan["operation"] for plan in plans(store, text)]
+
+
+def test_imported_document_that_violates_its_type_is_found() -> None:
+    store = store_with("collection C { tags: Array<String>; index byTag { terms [mva(.tags)] } }")
+    header = {"action": "documents", "collection": "C", "key": ""}
+    fields = {"id": "1", "coll": {"@mod": "C"}, "ts": {"@time": "2020-01-01T00:00:00Z"}}
+    lines = [header, {"@doc": fields | {"tags": "banana"}}]
+    store.import_request("\n".join(map(json.dumps, lines)).encode())
+
+    assert 1 == store.data("C.where(.tags.includes('a')).count()")
+
+
 def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
     assert "plans" not in store.query("T.all()")["stats"]
 
@@ -125,7 +166,8 @@ def test_limited_caller_sees_only_its_own_reads(store: EngineStore) -> None:
     [
         "C.where(.a == 'x')",
         "C.firstWhere(d => d['a b'] == 1 && d.n > 2)",
-        "C.where(.tags.includes(1))",
+        "C.where(.tags.includes('a'))",
+        "C.where(.address.city == 'a').order(.rank.score)",
         "C.where(.a == 'x').order(desc(.n), .m)",
         "C.all().order(.n)",
     ],
