@@ -9,6 +9,7 @@ from typing import Literal
 
 import msgspec
 
+from faunadb.fql.runtime.operators import OPERATORS
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.simple import (
@@ -42,20 +43,24 @@ _METHODS = frozenset(
      "toUpperCase", "today", "trim"}
 )  # fmt: skip
 _PLAIN_NODES = (
-    nodes.Array, nodes.Bang, nodes.Binary, nodes.Call, nodes.Field, nodes.Index, nodes.Literal,
-    nodes.Logical, nodes.Placeholder, nodes.Tuple, nodes.Unary,
+    nodes.Array, nodes.Bang, nodes.Binary, nodes.Call, nodes.Field, nodes.If, nodes.Index,
+    nodes.Literal, nodes.Logical, nodes.Method, nodes.Placeholder, nodes.Template, nodes.Tuple,
+    nodes.Unary,
 )  # fmt: skip
+Lookup = tuple[str, str]  # The names in `Book.byTitle(x)`, or a name and "" for `Book(x)`.
 
 
 class Condition(msgspec.Struct, frozen=True, gc=False):
     """A comparison of a field. Only "equals" can have several `operands`, which are alternatives.
 
     "above" and "below" include their bound, so they may accept more than the predicate does.
+    The condition holds only if `lookups`, the other calls in its operands, are those of collections.
     """
 
     path: Path  # It is `mva` for "includes".
     relation: Relation
     operands: tuple[Term, ...]
+    lookups: frozenset[Lookup]
 
 
 class Conditions(msgspec.Struct, frozen=True, gc=False):
@@ -88,46 +93,58 @@ def _condition(term: Term, parameter: str) -> Condition | None:
             return _any_of([_condition(one, parameter) for one in alternatives])
         case _:
             return None
-    is_usable = bool(path.names) and _is_fixed(operand, parameter)
+    lookups = set[Lookup]()
+    if not path.names or not _is_fixed(operand, parameter, lookups):
+        return None
     stored = Path(path.names, mva=relation == "includes")
-    return Condition(stored, relation, (operand,)) if is_usable else None
+    return Condition(stored, relation, (operand,), frozenset(lookups))
 
 
 def _any_of(alternatives: list[Condition | None]) -> Condition | None:
     """Combine alternatives that all compare the same field with `==`."""
-    first, operands = alternatives[0], list[Term]()
+    first, operands, lookups = alternatives[0], list[Term](), set[Lookup]()
     for one in alternatives:
         if first is None or one is None or (one.path, one.relation) != (first.path, "equals"):
             return None
         operands += one.operands
-    return first and Condition(first.path, "equals", tuple(operands))
+        lookups |= one.lookups
+    return first and Condition(first.path, "equals", tuple(operands), frozenset(lookups))
 
 
-def _is_fixed(term: Term, parameter: str) -> bool:
-    """Return whether `term` has no effects and does not depend on the function's argument."""
+def _is_fixed(term: Term, parameter: str, lookups: set[Lookup]) -> bool:
+    """Return whether `term` has no effects and does not depend on the function's argument.
+
+    That also depends on the calls that are added to `lookups`.
+    """
     match term:
         case Constant() | Captured():
             return True
-        case ArrayOf(parts):
+        case ArrayOf(parts) | Junction("??", parts):
             pass
-        case Operation(_, left, right):
+        case Operation(name, left, right) if name in OPERATORS:
             parts = (left, right)
         case MethodCall(name, receiver, arguments, False) if name in _METHODS:
             parts = (receiver, *arguments)
         case Opaque(root):
-            return all(_is_fixed_node(node, parameter) for node in walk_nodes(root))
+            return all(_is_fixed_node(node, parameter, lookups) for node in walk_nodes(root))
         case _:
             return False
-    return all(_is_fixed(part, parameter) for part in parts)
+    return all(_is_fixed(part, parameter, lookups) for part in parts)
 
 
-def _is_fixed_node(node: nodes.Node, parameter: str) -> bool:
+def _is_fixed_node(node: nodes.Node, parameter: str, lookups: set[Lookup]) -> bool:
     match node:
         case nodes.Variable(name):
             return name != parameter
-        case nodes.Method(name=name):
-            return name in _METHODS
-        case nodes.Chain(base, links):
-            is_constructor = isinstance(base, nodes.Variable) and base.name in _CONSTRUCTORS
-            return not any(isinstance(link, nodes.Call) for link in links[is_constructor:])
+        case nodes.Chain(nodes.Variable(name), (first, *links)):
+            method = first.name if isinstance(first, nodes.Method) else ""
+            if not _is_cheap(first) and (method or name not in _CONSTRUCTORS):
+                lookups.add((name, method))
+            return all(map(_is_cheap, links))
+        case nodes.Chain(_, others):
+            return all(map(_is_cheap, others))
     return isinstance(node, _PLAIN_NODES)
+
+
+def _is_cheap(link: nodes.Link) -> bool:
+    return link.name in _METHODS if isinstance(link, nodes.Method) else type(link) is not nodes.Call

@@ -11,18 +11,19 @@ from collections.abc import Sequence
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.member_access import get_member, resolve_callee
+from faunadb.fql.executor.member_access import get_member, global_value, is_null, resolve_callee
 from faunadb.fql.planner.choice import LOOKUPS_MAX, Between, Constraint, OneOf
 from faunadb.fql.planner.conditions import Condition
 from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.calls import call_value
 from faunadb.fql.runtime.documents import exists
 from faunadb.fql.runtime.operators import OPERATORS
-from faunadb.fql.runtime.state import READ, Doc, Lambda, Runtime
+from faunadb.fql.runtime.state import READ, Collection, Doc, Lambda, Runtime
 from faunadb.fql.syntax.simple import (
     ArrayOf,
     Captured,
     Constant,
+    Junction,
     MethodCall,
     Opaque,
     Operation,
@@ -47,7 +48,9 @@ def operand_values(rt: Runtime, function: Lambda, condition: Condition, at: int 
 
     `at` is the time of the predicate's set. The predicate raises any error again when it is called.
     """
-    saved = rt.at, rt.effect_limit, rt.hints
+    if not all(_is_lookup(rt, function, *names) for names in condition.lookups):
+        return None
+    saved, logged = (rt.at, rt.effect_limit, rt.hints), len(rt.log)
     rt.at, rt.effect_limit, rt.hints = rt.base_at if at is None else at, READ, None
     try:
         values = [_evaluate(rt, function, operand) for operand in condition.operands]
@@ -61,7 +64,16 @@ def operand_values(rt: Runtime, function: Lambda, condition: Condition, at: int 
         return None
     finally:
         rt.at, rt.effect_limit, rt.hints = saved
+        del rt.log[logged:]
     return values
+
+
+def _is_lookup(rt: Runtime, function: Lambda, name: str, index: str) -> bool:
+    """Return whether `name` is a collection in `function`, and has the `index` unless that is ""."""
+    found = None if name in function.code.captures else global_value(rt, name)
+    if type(found) is not Collection:
+        return False
+    return not index or rt.schema.collections[found.id].index(index) is not None
 
 
 def _evaluate(rt: Runtime, function: Lambda, term: Term) -> Any:
@@ -76,7 +88,12 @@ def _evaluate(rt: Runtime, function: Lambda, term: Term) -> Any:
             return found
         case ArrayOf(elements):
             return [_evaluate(rt, function, element) for element in elements]
-        case Operation(operator, left, right) if operator in OPERATORS:
+        case Junction(_, alternatives):
+            for alternative in alternatives:
+                if not is_null(rt, found := _evaluate(rt, function, alternative)):
+                    break
+            return found
+        case Operation(operator, left, right):
             operands = _evaluate(rt, function, left), _evaluate(rt, function, right)
             return OPERATORS[operator](rt, *operands)
         case MethodCall(name, receiver, arguments):

@@ -29,7 +29,15 @@ collection T {
   index byList { terms [mva(.list)] }
   index byComputed { terms [.computed] }
 }
+collection Parent { compute children = (parent => T.where(.a == parent)) }
+function having(a) { T.where(.a == a) }
+function same(x) { x }
 @role(server) function hidden() { T.where(.secret == 1).count() + T.byN().count() }
+role Owner {
+  membership Parent
+  privileges Parent { read }
+  privileges T { read { predicate (d => T.where(.a == d.a && .b == d.b).nonEmpty()) } }
+}
 role Even {
   privileges T { read { predicate (d => T.byX(1).isEmpty() && d.n % 2 == 0) } }
   privileges hidden { call }
@@ -51,12 +59,13 @@ def _store() -> EngineStore:
         "Set.sequence(0, 200).forEach(n =>"
         " T.create({ id: n, n: n, a: if (n < 10) 'x' else 'y', b: 'x', list: [] }))"
     )
+    store.data("Parent.create({ id: 1 }).id")
     return store
 
 
-def plan_of(store: EngineStore, query: Any) -> str:
+def plan_of(store: EngineStore, query: Any, who: str = "admin") -> str:
     body = json.dumps({"query": query, "arguments": {"argument": "X"}}).encode()
-    response = store.respond(Query(body, caller=caller_of("admin"), hints=True), commit=False)
+    response = store.respond(Query(body, caller=caller_of(who), hints=True), commit=False)
     assert response.http_status == 200, response
     return response.plan
 
@@ -73,6 +82,22 @@ def test_case(store: EngineStore, text: str, plan: str) -> None:
 def test_template_values_are_operands(store: EngineStore) -> None:
     template = {"fql": ["T.where(.a == T.byId(", {"value": "1"}, "))"]}
     assert "index T.byA" == plan_of(store, template)
+
+
+def test_identity_is_an_operand_and_role_predicates_are_planned(store: EngineStore) -> None:
+    assert "index T.byA" == plan_of(store, "T.where(.a == Query.identity())", "@doc/Parent/1")
+    assert "index T.byAB" == plan_of(store, "T('1')!.n", "@doc/Parent/1")
+
+
+def test_values_that_python_confuses_are_different_conditions() -> None:
+    store = store_with("collection C { index byA { terms [.a] } }")
+    store.data("C.create({ a: false })")
+    assert 0 == store.data("C.where(.a == false && .a == -0.0).count()")
+
+
+def test_planning_adds_no_log_lines(store: EngineStore) -> None:
+    text = "let s = Set.single('none').map(dbg); T.where(.a == s.first()).count()"
+    assert "" == store.query(text, hints=False)["summary"]
 
 
 def test_examples_of_the_guide_have_the_plans_that_it_shows() -> None:
