@@ -10,12 +10,17 @@ As in SQL, aggregates ignore null. Two keys belong to one group if `order()` ran
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import filterfalse
-from operator import gt, lt
+from operator import gt, length_hint, lt
 from typing import Any
 
 from faunadb.fql.runtime.arithmetic import NUMBERS, narrow, to_double
 from faunadb.fql.runtime.calls import add_callback_frame
-from faunadb.fql.runtime.comparison import hash_key, sort_key, structurally_equal
+from faunadb.fql.runtime.comparison import (
+    COMPARED_CHARS_PER_STEP,
+    hash_key,
+    sort_key,
+    structurally_equal,
+)
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import too_large, type_mismatch
 from faunadb.fql.runtime.registry import FUNCTION_TYPES
@@ -161,6 +166,15 @@ def aggregate_groups(
     ]
 
 
+def _charge_keys(rt: Runtime, keys: Column) -> bool:
+    """Charge for looking up `keys`, and return whether they can be the keys of a `dict`."""
+    rt.charge(len(keys))
+    if not _PLAIN_KEYS.issuperset(map(type, keys)):
+        return False
+    rt.charge(sum(map(length_hint, keys)) // COMPARED_CHARS_PER_STEP)
+    return True
+
+
 class _Groups:
     """Numbers the groups in the order in which their keys first appear."""
 
@@ -170,8 +184,7 @@ class _Groups:
         self._by_plain_key: dict[Any, int] = {}
 
     def numbers_of(self, rt: Runtime, keys: Column) -> list[int]:
-        rt.charge(len(keys))
-        if not _PLAIN_KEYS.issuperset(map(type, keys)):
+        if not _charge_keys(rt, keys):
             return [self._number_of(rt, key) for key in keys]
         known = self._by_plain_key
         try:
@@ -206,8 +219,7 @@ class DistinctValues:
         self._plain: set[Any] = set()  # Most of the values that have one of `_PLAIN_KEYS`.
 
     def add(self, rt: Runtime, values: Column) -> None:
-        rt.charge(len(values))
-        if _PLAIN_KEYS.issuperset(map(type, values)):
+        if _charge_keys(rt, values):
             values = list(filterfalse(self._plain.__contains__, dict.fromkeys(values)))
             self._plain.update(values)
         for value in values:

@@ -23,6 +23,7 @@ the inner sets of `flatMap`.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from operator import length_hint
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -56,7 +57,7 @@ from faunadb.fql.executor.sorting import (
     rows_after,
 )
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS, may_read, may_read_any
-from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, ROW_STEPS
+from faunadb.fql.runtime.budget import COPIED_ELEMENTS_PER_STEP, ROW_STEPS, STEP_BYTES
 from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value
@@ -65,6 +66,7 @@ from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Context, Ru
 from faunadb.fql.runtime.view import DocumentRows, EntryBlock, IndexRows, RowBlock
 from faunadb.model.schema import Bound, IndexDefinition
 
+LOOKUP_STEPS = 5  # Opening one of the index lookups of a plan.
 WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
 Elements = Iterator[tuple[Any, Any]]
 
@@ -232,6 +234,8 @@ class IndexSet(SetValue):
         definition = self.definition(rt)
         if definition is None:
             raise invalid_cursor()
+        if self.backing is not None:  # No call has paid for this lookup, which may find nothing.
+            rt.charge(LOOKUP_STEPS + sum(map(length_hint, self.terms)) // STEP_BYTES)
         at = read_time(rt, self.at)
         lower, upper = self.lower, self.upper
         if after is not None:

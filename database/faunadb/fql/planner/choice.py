@@ -7,7 +7,6 @@ There are no statistics about the data. They would reveal documents that the cal
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import product
 from math import prod
 
 import msgspec
@@ -37,8 +36,9 @@ Constraint = OneOf | Between
 
 
 class Plan(msgspec.Struct, frozen=True, gc=False):
-    """A lookup of each of `terms` in `index`, between two bounds that start with `prefix`.
+    """Lookups in `index`, each between two bounds that start with `prefix`.
 
+    - `terms`: the alternatives for each term. Every combination of them is one lookup.
     - `is_exact`: every entry satisfies all constraints.
     - `backward`: the direction that gives the requested order, or None if neither does.
     """
@@ -50,6 +50,10 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
     upper: Bound | None
     is_exact: bool
     backward: bool | None
+
+    @property
+    def lookup_count(self) -> int:
+        return prod(map(len, self.terms))
 
     @property
     def is_in_id_order(self) -> bool:
@@ -91,7 +95,7 @@ def _plan(
         return None
     if any(value.path.mva for value in index.values):
         return None  # A document would have several entries.
-    terms = tuple(product(*[one.values for one in used]))
+    terms = tuple([one.values for one in used])
     prefix, lower, upper = bounds(index, constraints)
     is_exact = len(set(map(id, used))) == len(constraints)
     is_exact &= all(one.path == path for one, path in zip(used, index.terms, strict=True))

@@ -317,7 +317,7 @@ class _Selection:
     def _indexes(self) -> list[IndexDefinition]:
         """Return the indexes that are complete at the time of the read."""
         rt, coll = self._rt, self._coll
-        rt.charge(len(coll.indexes))
+        rt.charge(len(coll.indexes) * (1 + len(self._filters)))
         if not rt.run_as(self._reader, may_read_any, rt, coll.id, self._at):
             return []
         return [

@@ -7,7 +7,7 @@ statistics of a query count them.
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain, groupby, islice
+from itertools import chain, groupby, islice, product
 from operator import itemgetter
 from typing import Any
 
@@ -36,7 +36,7 @@ def lookups(scan: AllSet, plan: Plan, *, backward: bool) -> list[IndexSet]:
             scan.coll, plan.index.name, terms, plan.lower, plan.upper, backward,
             scan.at, scan.size, scan.author, backing=plan.index,
         )
-        for terms in plan.terms
+        for terms in product(*plan.terms)
     ]  # fmt: skip
 
 
@@ -173,7 +173,7 @@ def leading_values(rt: Runtime, parts: Iterable[IndexSet]) -> list[Any] | None:
 
 def may_repeat(plan: Plan) -> bool:
     """Return whether several lookups of `plan` can find the same document."""
-    return len(plan.terms) > 1 and any(path.mva for path in plan.index.terms)
+    return plan.lookup_count > 1 and any(path.mva for path in plan.index.terms)
 
 
 def _with_ids(elements: Elements) -> Elements:
