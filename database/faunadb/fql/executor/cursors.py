@@ -110,18 +110,21 @@ class DecodedCursor(NamedTuple):
     privileges: Privileges | None
 
 
-def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
+def encode_cursor(
+    rt: Runtime, source: SetValue, position: Any, size: int, *, is_first: bool = True
+) -> Cursor:
     """Return a cursor that resumes after `position`, or at the start if that is None.
 
     A query that has written sees its own writes, which have no timestamp yet. Its cursors therefore
-    have no snapshot, and the next page chooses one. Sorted sets are stored in their current order.
+    have no snapshot, and the next page chooses one. Sorted sets are stored in their current order
+    if this `is_first` page. On a later page, the offset in `position` may no longer match that.
     `wire/tagged.py` appends a dot and the transaction time to such a cursor, because the position
     may refer to one of those writes.
     """
     snapshot = (
         rt.base_at if rt.base_at is not None else (None if rt.writes else rt.view.snapshot_ts)
     )
-    if snapshot is None and position is not None:
+    if snapshot is None and position is not None and is_first:
         source = freeze_order(rt, source)
     text = _encrypt_token(rt, "page", snapshot, size, position, source)
     return Cursor(text, begins_now=snapshot is None)

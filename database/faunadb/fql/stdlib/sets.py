@@ -28,6 +28,7 @@ from faunadb.fql.executor.sets import (
     DistinctSet,
     DropSet,
     FlatMapSet,
+    GroupSet,
     IndexSet,
     MapSet,
     OrderSet,
@@ -48,7 +49,15 @@ from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import expected_argument, query_error
 from faunadb.fql.runtime.registry import method, register_instance
-from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, SERVER_ROLES, Cursor, Runtime, SetValue
+from faunadb.fql.runtime.state import (
+    PAGE_SIZE_MAX,
+    READ,
+    SERVER_ROLES,
+    WRITE,
+    Cursor,
+    Runtime,
+    SetValue,
+)
 from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
 register_instance("Set#", *SETS.values(), SearchSet)
@@ -130,7 +139,7 @@ def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict
     items, next_position = page(rt, source, size, position)
     result: dict[str, Any] = {"data": items}
     if next_position is not None:
-        result["after"] = encode_cursor(rt, source, next_position, size)
+        result["after"] = encode_cursor(rt, source, next_position, size, is_first=position is None)
     return result
 
 
@@ -313,13 +322,28 @@ def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
 
 
 def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
-    """Yield all elements in pages, so that a callback never writes while a scan is open."""
-    position = None
-    while True:
-        items, position = page(rt, source, size, position)
-        yield items
-        if position is None:
-            return
+    """Yield all elements in pages, so that a callback never writes while a scan is open.
+
+    Each page of a sorted set sorts it again, so those pages grow. A callback could move elements
+    between them, so a query that may write reads all of the largest ones in advance.
+    """
+    items, position = page(rt, source, size, None)
+    is_sorted = position is not None and _has_sorted_part(rt, source)
+    while position is not None:
+        if not (is_sorted and size == PAGE_SIZE_MAX and rt.effect_limit == WRITE):
+            yield items
+            items = []
+        size = min(4 * size, PAGE_SIZE_MAX) if is_sorted else size
+        more, position = page(rt, source, size, position)
+        items += more
+    yield items
+
+
+def _has_sorted_part(rt: Runtime, source: SetValue) -> bool:
+    rt.charge(1)
+    return isinstance(source, OrderSet | GroupSet | DistinctSet) or any(
+        _has_sorted_part(rt, part) for part in parts_of(source).values()
+    )
 
 
 @method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)

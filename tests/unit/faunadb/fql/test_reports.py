@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from faunadb.fql.executor import aggregates, blocks, sets
+from faunadb.fql.stdlib import sets as set_methods
 from support.fql.engine_store import EngineStore
 
 SOURCES = ["T.all()", "T.byB()", "T.all().where(.a != 9)", "T.all().order(desc(.b))"]
@@ -115,3 +116,40 @@ def test_deleting_sorted_elements_skips_none_with_an_equal_key() -> None:
         deleted += len(page["data"])
 
     assert 27 == deleted
+
+
+@pytest.mark.usefixtures("small_limits")
+def test_sorted_set_that_shrinks_below_the_limit_skips_nothing() -> None:
+    store = store_with([{"id": n, "n": n} for n in range(14)])
+
+    page, found = store.data("T(13)!.update({})\nT.all().order(.n).map(.n).paginate(2)"), []
+    while "after" in page:
+        found += page["data"]
+        text = "ids.forEach(id => T(id)!.delete())\nSet.paginate(after)"
+        page = store.data(text, ids=page["data"], after=page["after"])
+
+    assert list(range(14)) == found + page["data"]
+
+
+@pytest.mark.usefixtures("small_limits")
+@pytest.mark.parametrize("change", ["+ 100", "* -1"])
+@pytest.mark.parametrize(
+    "source",
+    [
+        "T.where(.b >= 0)",
+        "T.where(.b >= 0).order(.b)",
+        "T.all().order(desc(.b))",
+        "T.all().order(.n, .b).where(.n != null).take(99)",
+        "T.all().groupBy(.b, { doc: Set.min(d => d) }).map(.doc)",
+    ],
+)
+def test_callback_that_changes_the_sort_key_visits_each_document_once(
+    source: str, change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(set_methods, "PAGE_SIZE_MAX", 7)
+    monkeypatch.setattr(set_methods.pages, "__defaults__", (7,))
+    store = store_with([{"id": n, "n": 0, "b": n} for n in range(30)])
+
+    store.data(f"{source}.forEach(d => d.update({{ b: d.b {change}, n: d.n + 1 }}))")
+
+    assert [1] * 30 == store.data("T.all().map(.n).toArray()")
