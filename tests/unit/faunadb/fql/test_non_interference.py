@@ -12,10 +12,12 @@ as unique constraints and functions that return hidden data by design.
 """
 
 import random
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
 
+from faunadb.fql.planner import merging, reading
 from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.node.requests import FeedRequest
 from support.fql.engine_store import SECOND_US, EngineStore
@@ -39,6 +41,8 @@ SCHEMA = """
     computed_fields: { shown: { body: "d => d.public" }, peers: { body: "d => A.byN(d.n)" } },
     indexes: {
       byN: { terms: [{ field: "n" }] },
+      byLink: { terms: [{ field: "link" }] },
+      byTag: { terms: [{ field: "tags", mva: true }], values: [{ field: "box.n" }] },
       search: { text: [{ field: "words" }] },
       sorted: { values: [{ field: "n" }, { field: "text" }] },
       byGroup: { terms: [{ field: "group" }], values: [{ field: "n", order: "desc" }] } } }))
@@ -56,8 +60,16 @@ FUNCTIONS = {
     "refuse": "x => abort({ invalid: x })",
     "peek": "n => { FQL.log(A.byN(n).map(.text).toArray())\n B.all().forEach(dbg)\n true }",
     "lazy": "() => B.all().map(d => d.text)",
+    "plan": "() => [B.where(.n == (A.sorted().first()?.n ?? 'x')).order(.text).first()].length",
     "reader": "() => id => A.byId(id)?.text",
 }
+
+
+@pytest.fixture(autouse=True)
+def _small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a few documents reach the points at which a plan changes its strategy."""
+    monkeypatch.setattr(reading, "FIRST_ENTRIES", 4)
+    monkeypatch.setattr(merging, "RUN_MAX", 2)
 
 
 class Scenario:
@@ -143,7 +155,9 @@ class Scenario:
             f"public: {str(public).lower()}, owner: U({1 if public else 2}), "
             f'n: {rng.randrange(4)}, text: "{"t" * rng.randrange(1, 400, 7)}", '
             f'words: "{" ".join(rng.choices(WORDS, k=rng.randint(1, 6)))}", '
-            f'group: "{"fixed" if doc_id <= 4 else "other"}", link: {self._reference()}'
+            f'group: "{"fixed" if doc_id <= 4 else "other"}", link: {self._reference()}, '
+            f"tags: {rng.choice([[*rng.sample(WORDS, 2)]] * 9 + [repr(WORDS[0])])}, "
+            f"box: {self._reference() if rng.random() < 0.1 else {'n': rng.randrange(4)}}"
         )
         create = f"{name}.create({{ id: {doc_id}, {fields} }})"
         return f"if ({doc}.exists()) {doc}.replace({{ {fields} }}) else {create}"
@@ -175,10 +189,16 @@ class Scenario:
                 f".where(d => d isa Doc && d?.n != {n})", f".map(d => {self.document()})",
                 f".map(d => {self._reference()}?.text)", f".concat({self.set(0)})",
                 f".flatMap(d => {self.set(0)})", f".pageSize({n + 1})",
+                f".where(.n == {n})", ".order(desc(.n))", ".order(.n, .text)", ".map(.n).distinct()",
+                ".groupBy(.n, { last: Set.max(.text) })",
             ))  # fmt: skip
         return rng.choice((
             f"{name}.all()", f"{name}.all()", f"{name}.byN({n})", f"{name}.where(.n > {n})",
             f"{name}.sorted({{ from: {n} }})", f"{name}.sorted({{ from: {n}, to: {n} }})",
+            f"{name}.where(.n == {n} || .n == 1)", f"{name}.where(.link == {self._reference()})",
+            f"{name}.where(.group == 'other' && .n <= {n})", f"{name}.where(.id == {n + 1})",
+            f"{name}.where(.tags.includes('red')).order(.box.n)", f"{name}.where(.text == 't')",
+            f"{name}.where(.n == B.sorted().first()?.n)", f"{name}.all().order(.n)",
             f'{name}.search("{" ".join(rng.sample(WORDS, 1 + n % 2))}")',
             f'{name}.search("{rng.choice(("", "blue "))}re", {{ prefix: true }})',
             f"[0, {self._reference()}].toSet()", f"(at ({self._time()}) {{ {name}.all() }})",
@@ -205,6 +225,7 @@ class Scenario:
             "collect(v).length", "invoke(s => s.count(), v)", "lower({ toLowerCase: v.count })",
             f"Set.paginate({cursor}!)", f"more({cursor}!)", f"moreText({cursor}!)",
             f"invoke(Set.paginate, {cursor}!)", "refuse(v)", "[A.create({ n: 1 })?.n, v]",
+            "v.sum(.n)", "[plan(), v.min(.text)]",
         ))  # fmt: skip
 
     def query(self) -> str:
@@ -230,7 +251,14 @@ class Scenario:
     # ------------------------------------------------------------ comparison
 
     def compare_query(self, text: str, **arguments: Any) -> dict[str, Any]:
-        first, second = (s.query(text, self.who, commit=False, **arguments) for s in self.stores)
+        mode = self.rng.choice(("hints", "explain", "blocks"))
+        arguments |= {"hints": mode == "hints", "explain": mode == "explain"}
+        with ExitStack() as stack:
+            for store in self.stores if mode == "blocks" else ():
+                stack.enter_context(store.as_worker())
+            first, second = (
+                store.query(text, self.who, commit=False, **arguments) for store in self.stores
+            )
         assert first == second, f"{self.who} {self.read} {self.history}\n{text}"
         return first
 

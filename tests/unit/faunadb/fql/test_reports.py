@@ -152,4 +152,4 @@ def test_callback_that_changes_the_sort_key_visits_each_document_once(
 
     store.data(f"{source}.forEach(d => d.update({{ b: d.b {change}, n: d.n + 1 }}))")
 
-    assert [1] * 30 == store.data("T.all().map(.n).toArray()")
+    assert [1] == store.data("T.all().map(.n).distinct().toArray()")

@@ -10,6 +10,7 @@ LONG = 50_000
 STRINGS = f"let a = '{'a' * LONG}'\nlet b = a.toLowerCase()\n"  # Equal, but not the same object.
 MANY = "Array.sequence(0, 1000).map(n => if (n == 0) a else b)"
 LOOKUPS = "let xs = Array.sequence(0, 16).map(.toString())\n"
+PAIRS = "T.where(d => xs.includes(d.a) && xs.includes(d.b))"
 
 
 @pytest.mark.parametrize(
@@ -18,9 +19,9 @@ LOOKUPS = "let xs = Array.sequence(0, 16).map(.toString())\n"
         (STRINGS, f"{MANY}.toSet().groupBy(x => x).count()", 1000 * LONG // 1024),
         (STRINGS, f"{MANY}.toSet().distinct().count()", 1000 * LONG // 1024),
         (STRINGS, f"{MANY}.distinct().length", 1000 * LONG // 1024),
-        (STRINGS + LOOKUPS, "T.where(.a == a && xs.includes(.b))", 16 * LONG // STEP_BYTES),
-        (LOOKUPS, "T.where(xs.includes(.a) && xs.includes(.b)).count()", 4 * 16 * 16),
-        (LOOKUPS, "T.where(xs.includes(.a) && xs.includes(.b)).order(.n)", 4 * 16 * 16),
+        (STRINGS + LOOKUPS, "T.where(d => d.a == a && xs.includes(d.b))", 16 * LONG // STEP_BYTES),
+        (LOOKUPS, f"{PAIRS}.count()", 4 * 16 * 16),
+        (LOOKUPS, f"{PAIRS}.order(.n)", 4 * 16 * 16),
     ],
     ids=range(6),
 )

@@ -11,6 +11,7 @@ import yaml
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.requests import Query
 from support.fql.engine_store import EngineStore, caller_of
+from support.importing import tagged
 
 CASES = yaml.safe_load(Path(__file__).with_name("cases.yaml").read_text())
 PAGE = Path(__file__).parents[5] / "docs/how-to/query-plans.md"
@@ -168,8 +169,7 @@ def test_index_is_not_used_while_a_readable_document_is_irregular(fields: str, t
 def test_imported_document_that_violates_its_type_is_found() -> None:
     store = store_with("collection C { tags: Array<String>; index byTag { terms [mva(.tags)] } }")
     header = {"action": "documents", "collection": "C", "key": ""}
-    fields = {"id": "1", "coll": {"@mod": "C"}, "ts": {"@time": "2020-01-01T00:00:00Z"}}
-    lines = [header, {"@doc": fields | {"tags": "banana"}}]
+    lines = [header, tagged("C", 1, tags="banana")]
     store.import_request("\n".join(map(json.dumps, lines)).encode())
 
     assert 1 == store.data("C.where(.tags.includes('a')).count()")

@@ -1,13 +1,14 @@
 """A query has the same result with the planner as with plain scans.
 
 Schemas, documents, roles and queries are random. The only accepted difference is that an error of
-the plain scan disappears.
+the plain scan disappears. A write that changes the result of a planned query must conflict with it.
 """
 
 import json
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
+from math import inf
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -17,8 +18,12 @@ import pytest
 from faunadb.fql import evaluate
 from faunadb.fql.planner import merging, reading
 from faunadb.fql.runtime.state import Planner
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.store.catalog import definitions, index_backfill
-from support.fql.engine_store import EngineStore
+from faunadb.store.keyspace.keys import SUFFIX_BYTES
+from faunadb.store.writes.effects import conflicts
+from support.fql import scan_data
+from support.fql.engine_store import SECOND_US, EngineStore
 from support.store import LEADER_TERM, next_build_step
 
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
@@ -32,12 +37,13 @@ FAMILIES = [
     ["null", "[]", "[1]", '["a", ["b"]]', "[1.0, 1, 2]", "{ x: 1 }", '{ x: "a" }'],
 ]
 PATHS = [".a", ".a", ".a", ".b", ".b", ".b", ".c", ".tags", ".o.x", ".a.x", ".twice"]
+ODD_TAGS = ["'ab'", "[['a', 1]]", "null", "1"]
+ODD_OBJECTS = ["R.byId(1)", "R.byId(2)", "null", "'x'"]
 READERS = ["admin", "admin", "server", "@role/Some", "@role/Every"]
 SETUP = """
   Collection.create({ name: "R", history_days: 1 })
   Collection.create({
-    name: "C", history_days: 1, wildcard: "Any",
-    fields: { tags: { signature: "Array<String | Number>?" }, o: { signature: "{ x: Any }?" } },
+    name: "C", history_days: 1,
     computed_fields: { twice: { body: "d => d.a?.x ?? d.b" } } })
   Role.create({ name: "Every", privileges: ["C", "R"].map(name =>
     { resource: name, actions: { read: true, history_read: true, create: true, write: true } }) })
@@ -45,14 +51,21 @@ SETUP = """
     { resource: "C", actions: { read: "d => d.shown", history_read: "d => d.c != 1" } },
     { resource: "R", actions: { read: "d => d.id == 1" } }] })
   null"""
+MIGRATION = """C.definition.update({
+  fields: { c: { signature: "Any" }, rest: { signature: "{ *: Any }?" } }, wildcard: "Any",
+  migrations: [{ add: { field: ".c" } }, { add: { field: ".rest" } },
+    { move_conflicts: { into: ".rest" } }, { backfill: { field: ".c", value: "1" } }] }).name"""
+STAGED = "collection R {}\ncollection C { index i0 { terms [.b] }; index i9 { values [.a, .c] } }"
 
 
 class Scenario:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, outcomes: Counter[str]) -> None:
+        self.outcomes = outcomes
         self.rng = rng = Random(seed)
         self.store = EngineStore()
         pool = [value for family in rng.sample(FAMILIES, rng.randint(1, 3)) for value in family]
         self.values = rng.sample(pool, min(len(pool), rng.randint(3, 7)))
+        self.irregular_share = rng.choice([0, 0, 0.05])
         self.indexes: list[tuple[list[str], list[str]]] = []
         self.times: list[int] = []
         self.store.data(SETUP)
@@ -68,8 +81,13 @@ class Scenario:
         for doc_id in rng.sample(range(1, 25), count):
             tags = ", ".join(self.value(".tags") for _ in range(rng.randrange(4)))
             fields = [f"{name}: {self.value()}" for name in "abc" if rng.random() < 0.9]
-            fields += [f"tags: [{tags}]", f"shown: {json.dumps(rng.random() < 0.7)}"]
-            fields += [f"o: {{ x: {self.value()} }}"] * (rng.random() < 0.95)
+            odd = rng.random() < self.irregular_share
+            fields += [f"tags: {rng.choice(ODD_TAGS) if odd else f'[{tags}]'}"]
+            odd = rng.random() < self.irregular_share
+            fields += [f"o: {rng.choice(ODD_OBJECTS) if odd else f'{{ x: {self.value()} }}'}"]
+            fields += [f"shown: {json.dumps(rng.random() < 0.7)}"]
+            if rng.random() < 0.15:
+                fields += [f"ttl: Time.epoch({self.store.now_us + 40 * SECOND_US}, 'microseconds')"]
             data, doc = ", ".join(fields), f"C.byId({doc_id})"
             change = "delete()" if rng.random() < 0.2 else f"replace({{ {data} }})"
             create = f"C.create({{ id: {doc_id}, {data} }})"
@@ -120,6 +138,7 @@ class Scenario:
         field = "d" + path.replace(".x", rng.choice([".x", "?.x", "?.x"]))
         forms = [f"{field} == {one}", f"{other} == {field}", f"[{one}, {other}].includes({field})"]
         forms += [f"({field} == {one} || {field} == {other})"]
+        forms += [f"{field} == (box.none ?? {one})"]
         if path == ".tags" or rng.random() < 0.1:
             forms = [f"{field}.includes({one})"]
         if not is_term:
@@ -164,28 +183,36 @@ class Scenario:
         past = f"at ({self.value('.ts')})"
         reads = [".map(.id).toArray()"] * 4 + [".count()", ".first()?.id", ".last()?.id"]
         reads += [".firstWhere(d => d.b == v)?.id", ".map(d => [d.a, d.b, d.tags]).toArray()"]
-        reads += [f".map({rng.choice(PATHS)}).distinct().toArray()"] * 2 + [
-            ".groupBy(.c).toArray()"
-        ]
+        reads += [f".map({rng.choice(PATHS)}).distinct().toArray()"] * 2
+        reads += [".groupBy(.b, { low: Set.min(.c) }).toArray()", ".isEmpty()"]
+        update = "d => d.update({ a: v, b: box.v, visits: (d.visits ?? 0) + 1 })"
         read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
         forms = [source + read] * 6 + [
             f"{past} {{ {source}{read} }}",
             f"let s = {past} {{ {source} }}\ns.where({test}){read}",
             f"let s = {source}\nlet t = {past} {{ s.where({test}) }}\nt{read}",
             f"{self.writes(3)}\n{source}{read}",
+            f"{source}.forEach({update})\n[{source}{read}, C.all().map(.visits).toArray()]",
         ]
         return self.variables() + rng.choice(forms)
 
     def both(self, text: str, who: str) -> tuple[dict[str, Any], dict[str, Any]]:
         """Return the responses of the planner and of plain scans, at the same time."""
-        explain = self.rng.random() < 0.3  # It turns off the block scans and counts.
-        with self.store.as_worker() if self.rng.random() < 0.6 else nullcontext():
-            planned = self.store.query(text, who, commit=False, hints=False, explain=explain)
-        self.store.now_us -= 1_000_000
+        store, explain = self.store, self.rng.random() < 0.2  # It turns off the block scans.
+        with (
+            store.as_worker() if self.rng.random() < 0.6 else nullcontext(),
+            patch.object(evaluate, "plan_text", self._count_operations),
+        ):
+            planned = store.query(text, who, commit=False, hints=False, explain=explain)
+        store.now_us -= SECOND_US
         with patch.object(evaluate, "IndexPlanner", Planner):
-            return planned, self.store.query(text, who, commit=False)
+            return planned, store.query(text, who, commit=False)
 
-    def check(self, count: int, outcomes: Counter[str]) -> None:
+    def _count_operations(self, reads: Iterable[tuple[str, str, str]]) -> str:
+        self.outcomes.update(operation for operation, _, _ in reads)
+        return ""
+
+    def check(self, count: int) -> None:
         for _ in range(count):
             text, who = self.query(), self.rng.choice(READERS)
             planned, plain = self.both(text, who)
@@ -193,9 +220,28 @@ class Scenario:
             if plain["status"] == 200:
                 assert plain["data"] == planned["data"], (who, text, self.named)
                 if plain["data"] and planned["stats"]["read_ops"] < plain["stats"]["read_ops"]:
-                    outcomes["found with fewer reads"] += 1
+                    self.outcomes["found with fewer reads"] += 1
             assert planned["status"] < 500
-            outcomes["all"] += 1
+            self.outcomes["all"] += 1
+
+    def check_conflicts(self) -> None:
+        """Commit a small write after some queries have been evaluated as long writes are."""
+        store, rng = self.store, self.rng
+        texts = [self.query() for _ in range(8)]
+        before = [scan_data.evaluate(store, text) for text in texts]
+        stored = set(store.world.kv.pairs)
+        field = f"{rng.choice(['a', 'b', 'c'])}: {self.value()}"
+        update = f"C.byId({rng.randrange(1, 25)})?.update({{ {field} }})\nnull"
+        store.query(rng.choice([update, self.writes(1), "R.byId(2)?.delete()"]))
+        written = [key[:-SUFFIX_BYTES] for key in store.world.kv.pairs.keys() - stored]
+        for text, (response, effects) in zip(texts, before, strict=True):
+            has_expired = (effects.valid_before or inf) <= store.now_us + SECOND_US
+            if response.http_status == 200 and not has_expired:
+                is_valid = not conflicts(effects.reads, written)
+                self.outcomes["valid" if is_valid else "conflict"] += 1
+                if is_valid:
+                    again, _ = scan_data.evaluate(store, text)
+                    assert response.data == again.data or again.http_status != 200, text
 
     def check_pages(self) -> None:
         """Replace the indexes between the pages of a set."""
@@ -204,12 +250,14 @@ class Scenario:
         _, plain = self.both(f"{start}.toArray()", who)
         if plain["status"] != 200:
             return
+        self.store.now_us -= SECOND_US  # A document could expire in between.
         page = self.store.data(f"{start}.paginate(2)", who)
         found = page["data"]
         while "after" in page:
             if self.rng.random() < 0.3 and "C.i" not in source:
                 self.define()
-            page = self.store.data("Set.paginate(after)", who, after=page["after"])
+            with self.store.as_worker() if self.rng.random() < 0.5 else nullcontext():
+                page = self.store.data("Set.paginate(after)", who, hints=False, after=page["after"])
             found += page["data"]
         assert plain["data"] == found, (who, start)
 
@@ -225,7 +273,7 @@ def small_batches() -> Iterator[None]:
 
 
 def run_scenario(seed: int, outcomes: Counter[str]) -> None:
-    scenario = Scenario(seed)
+    scenario = Scenario(seed, outcomes)
     scenario.write(12)
     with (
         patch.object(definitions, "SYNC_BUILD_DOCUMENTS_MAX", -1 if seed % 3 == 0 else 100),
@@ -234,12 +282,21 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
         scenario.define()
         while scenario.build_step():
             scenario.write(2)
-            scenario.check(2, outcomes)
-    for _ in range(2):
+            scenario.check(2)
+    for round_number in range(2):
         scenario.write(8)
-        scenario.check(15, outcomes)
+        if round_number and seed % 2:
+            outcomes["migrated"] += scenario.store.query(MIGRATION)["status"] == 200
+        scenario.check(15)
+        scenario.check_conflicts()
     for _ in range(6):
         scenario.check_pages()
+    if seed % 2 == 0:
+        request = SchemaRequest("update", (("main.fsl", STAGED),), staged=True)
+        response = scenario.store.schema(request)
+        assert response["status"] == 200, response
+        scenario.write(4)
+        scenario.check(6)
 
 
 @pytest.mark.parametrize(
@@ -250,3 +307,13 @@ def test_planned_queries_equal_plain_scans(seeds: range) -> None:
     for seed in seeds:
         run_scenario(seed, outcomes)
     assert outcomes["found with fewer reads"] > outcomes["all"] / 12, outcomes
+    expected = {
+        "index",
+        "merge",
+        "id range",
+        "block scan",
+        "valid",
+        "conflict",
+        "migrated",
+    }
+    assert expected <= set(+outcomes), outcomes
