@@ -562,8 +562,8 @@ class OrderSet(SetValue):
         is_finished, after = yield from rt.planner.sorted(rt, self, after)
         if is_finished:
             return
-        rt.report("sort")
         orderings, left = self.orderings or BY_VALUE, self.needed
+        rt.report("sort", function=orderings[0][0])
         cutoff = Cutoff(orderings)
 
         def read(position: Any) -> Batches:

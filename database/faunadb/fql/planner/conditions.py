@@ -54,7 +54,7 @@ class Condition(msgspec.Struct, frozen=True, gc=False):
     """A comparison of a field. Only "equals" can have several `operands`, which are alternatives.
 
     "above" and "below" include their bound, so they may accept more than the predicate does.
-    The condition holds only if `lookups`, the other calls in its operands, are those of collections.
+    It can be used only if the `lookups` in its operands are calls of collections or their indexes.
     """
 
     path: Path  # It is `mva` for "includes".

@@ -69,7 +69,7 @@ def operand_values(rt: Runtime, function: Lambda, condition: Condition, at: int 
 
 
 def _is_lookup(rt: Runtime, function: Lambda, name: str, index: str) -> bool:
-    """Return whether `name` is a collection in `function`, and has the `index` unless that is ""."""
+    """Return whether `name` is a collection in `function`, and has the `index` if it is set."""
     found = None if name in function.code.captures else global_value(rt, name)
     if type(found) is not Collection:
         return False

@@ -88,7 +88,7 @@ class IndexPlanner(Planner):
         if rt.hints is not None:
             rt.hints.on_index_chosen(rt, ("order",), source.orderings[0][0].code.site)
         if sum(len(part.streams) for part in parts) > 1:
-            rt.report("merge")
+            rt.report("merge", function=source.orderings[0][0])
         return (yield from Merge(rt, order).elements(parts, after))
 
     def distinct_values(self, rt: Runtime, source: SetValue) -> list[Any] | None:

@@ -585,17 +585,22 @@ class Runtime:
         source: Any = None,
         index: IndexDefinition | None = None,
         elements: Iterator[T] = _NO_ELEMENTS,
+        *,
+        function: Any = None,
     ) -> Iterator[T]:
         """Add a read of `source`, a set with `coll` and `author`, to the plan of the query.
 
         Return `elements`, its readable documents, which are counted if the caller asked for that.
+        An operation without a `source` belongs to the author of its `function`.
         """
         coll = None if source is None else self.schema.collections.get(source.coll)
         if coll is None and source is not None:
             return elements  # A system collection.
         key = operation, "" if coll is None else coll.name, index_name(index)
         self.plan[key] = None
-        if self.explained is None or not self.may_explain(source and source.author):
+        if self.explained is None or not self.may_explain(
+            getattr(source or function, "author", None)
+        ):
             return elements
         access = self.explained.setdefault(key, Access(*key, documents=0 if coll else None))
         access.times += 1

@@ -189,8 +189,8 @@ class Scenario:
                 f".where(d => d isa Doc && d?.n != {n})", f".map(d => {self.document()})",
                 f".map(d => {self._reference()}?.text)", f".concat({self.set(0)})",
                 f".flatMap(d => {self.set(0)})", f".pageSize({n + 1})",
-                f".where(.n == {n})", ".order(desc(.n))", ".order(.n, .text)", ".map(.n).distinct()",
-                ".groupBy(.n, { last: Set.max(.text) })",
+                f".where(.n == {n})", ".order(desc(.n))", ".order(.n, .text)",
+                ".map(.n).distinct()", ".groupBy(.n, { last: Set.max(.text) })",
             ))  # fmt: skip
         return rng.choice((
             f"{name}.all()", f"{name}.all()", f"{name}.byN({n})", f"{name}.where(.n > {n})",

@@ -34,6 +34,7 @@ collection Parent { compute children = (parent => T.where(.a == parent)) }
 function having(a) { T.where(.a == a) }
 function same(x) { x }
 @role(server) function hidden() { T.where(.secret == 1).count() + T.byN().count() }
+@role(server) function lazy(x) { T.where(.b == x).order(.n) }
 role Owner {
   membership Parent
   privileges Parent { read }
@@ -42,6 +43,7 @@ role Owner {
 role Even {
   privileges T { read { predicate (d => T.byX(1).isEmpty() && d.n % 2 == 0) } }
   privileges hidden { call }
+  privileges lazy { call }
 }
 """
 
@@ -184,6 +186,11 @@ def test_limited_caller_sees_only_its_own_reads(store: EngineStore) -> None:
     expected = {"operation": "index", "collection": "T", "index": "byA", "times": 1, "documents": 5}
     assert [expected] == response["stats"]["plans"]
     assert "secret" not in response["summary"]
+
+
+@pytest.mark.parametrize("operand", ["1", "null"])
+def test_set_from_a_function_with_a_role_is_not_explained(store: EngineStore, operand: str) -> None:
+    assert [] == plans(store, f"lazy({operand}).first()", "@role/Even")
 
 
 @pytest.mark.parametrize(
