@@ -42,7 +42,7 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan
+from faunadb.disk.lmdb_pages import LMDB_MAJOR_VERSION, PageScan, ReadAhead
 from faunadb.disk.ports import CAPACITY_BYTES_MAX, DATA_NAME, PACE_BYTES, StateImage, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.blocks import BlockSource, growing_blocks
@@ -56,6 +56,7 @@ WRITE_OUT_STEPS_MAX = 32  # so that the cost of a sync does not grow with the fi
 CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
 CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
+READ_AHEAD_FROM_PAIRS = 256  # a shorter scan in blocks reads only the pages that it needs
 CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
 _crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
@@ -105,7 +106,7 @@ class LmdbEngine:
         os.posix_fadvise(self._file.fd, 0, 0, os.POSIX_FADV_RANDOM)  # no read-ahead here either
 
     def read(self) -> "LmdbReader":
-        return LmdbReader(self._env)
+        return LmdbReader(self._env, self._file)
 
     def read_in_bulk(self) -> "LmdbBulkReader":
         return LmdbBulkReader(self._env, self._file)
@@ -182,10 +183,10 @@ class LmdbPin:
 class LmdbReader(BlockSource):
     """A read transaction. It is a context manager and implements `Reader`."""
 
-    __slots__ = ("_cursor", "_env", "_txn")
+    __slots__ = ("_cursor", "_env", "_file", "_txn")
 
-    def __init__(self, env: Any) -> None:
-        self._env = env
+    def __init__(self, env: Any, file: DirectoryFile | None = None) -> None:
+        self._env, self._file = env, file
         self._cursor: Any = None
 
     def __enter__(self) -> Self:
@@ -233,7 +234,14 @@ class LmdbReader(BlockSource):
     def scan_blocks(
         self, start: bytes, end: bytes | None, count: int
     ) -> Iterator[list[tuple[bytes, bytes]]]:
-        return _scan_blocks(self._txn, start, _AFTER_ALL_KEYS if end is None else end, count)
+        end = _AFTER_ALL_KEYS if end is None else end
+        read_count, ahead = count, None  # A scan that resumes with large blocks is a long one.
+        for block in _scan_blocks(self._txn, start, end, count):
+            read_count += len(block)
+            if read_count >= READ_AHEAD_FROM_PAIRS and self._file is not None:
+                ahead = ahead or ReadAhead(self._file.fd, self._env.stat()["psize"], end)
+                ahead.reached(block[-1][0])
+            yield block
 
 
 class LmdbBulkReader(LmdbReader):
@@ -242,14 +250,11 @@ class LmdbBulkReader(LmdbReader):
     Such a scan verifies the checksums and the order of its pairs, but not that none is missing.
     """
 
-    __slots__ = ("_file", "_pages")
-
-    def __init__(self, env: Any, file: DirectoryFile) -> None:
-        super().__init__(env)
-        self._file = file
+    __slots__ = ("_pages",)
 
     def __enter__(self) -> Self:
         super().__enter__()
+        assert self._file is not None
         self._pages = PageScan(self._file.fd, self._env.stat()["psize"], self._txn.id())
         return self
 

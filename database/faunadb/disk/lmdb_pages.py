@@ -1,8 +1,8 @@
-"""A scan of an LMDB tree that reads its pages from the file, and leaves the page cache as it was.
+"""Direct reads of an LMDB file: a scan that leaves the page cache as it was, and read-ahead.
 
 A scan through LMDB's mapping keeps every page that it reads in memory. If the state is larger than
 memory, that evicts the pages that queries need and blocks the event loop on disk reads. In
-measurements, it caused a leader election every two seconds. This scan drops each page that it had
+measurements, it caused a leader election every two seconds. `PageScan` drops each page that it had
 to read from the disk. It reads adjacent pages together, and does not release the GIL for each pair.
 
 The layout is that of LMDB 0.9 on a 64-bit little-endian machine (`MDB_page`, `MDB_node` and
@@ -12,8 +12,9 @@ Invariants: a read transaction on the scanned version stays open, so no page of 
 """
 
 import os
+import resource
 import struct
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 
 from faunadb.errors import Corrupt
@@ -25,6 +26,7 @@ DEPTH_MAX = 32
 _PAGE = struct.Struct("<QxxHHxx")  # number, flags, end of the node offsets
 _NODE = struct.Struct("<IHH")  # value size or low page number, flags or high page number, key size
 _META = struct.Struct("<128xQ8xQ")  # root page, transaction
+_META_DEPTH = struct.Struct("<94xH32xQ8xQ")  # the levels of the tree, root page, transaction
 _BRANCH, _LEAF, _IN_OVERFLOW_PAGES, _NO_PAGE = 1, 2, 1, 2**64 - 1
 
 _Extent = tuple[int, int]  # offset and length
@@ -59,7 +61,7 @@ class PageScan:
             found, flags, end = _PAGE.unpack_from(page)
             if found != number or flags not in {_BRANCH, _LEAF} or end <= _PAGE.size or not depth:
                 raise Corrupt("state", f"page {number} of the LMDB database is corrupt")
-            offsets = struct.unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size)
+            offsets = _offsets(page)
             if flags == _LEAF:
                 yield from self._leaf_pairs(page, offsets, start)
             else:
@@ -139,11 +141,73 @@ class PageScan:
         return bytes(buffer) if count == length else None
 
 
-def _children(page: bytes, offsets: Sequence[int], start: bytes) -> list[int]:
-    """Return the pages below a branch that can hold keys from `start` on."""
+class ReadAhead:
+    """Requests the leaves that a scan through the mapping of `fd` will need before the key `end`.
+
+    The kernel cannot do that, because the leaves are not in key order in the file. Without it, a
+    scan waits for the disk once for each page. Requests begin after the scan's first such wait.
+
+    Note: this only gives advice, so it uses the newest version of the tree and verifies nothing.
+    """
+
+    def __init__(self, fd: int, page_bytes: int, end: bytes) -> None:
+        self._fd, self._page_bytes, self._end = fd, page_bytes, end
+        self._faults = _major_faults()
+        # The leaves below `_requested` have been requested. More follow when the scan is at `_due`.
+        self._due = self._requested = b""
+
+    def reached(self, key: bytes) -> None:
+        """Stay one to two branch pages ahead of a scan that has arrived at `key`."""
+        if not self._requested and _major_faults() == self._faults:
+            return
+        self._requested = max(self._requested, key)
+        while self._due <= key and self._requested < self._end:
+            self._due = self._requested
+            try:
+                following = self._request(self._due)
+            except (struct.error, IndexError, OverflowError, OSError):
+                following = self._end  # The scan itself reports damage.
+            self._requested = following if following > self._due else self._end
+
+    def _request(self, start: bytes) -> bytes:
+        """Request the leaves of one branch page from `start` on, and return the key after them."""
+        fd, size, following = self._fd, self._page_bytes, self._end
+        metas = [_META_DEPTH.unpack_from(os.pread(fd, size, number * size)) for number in (0, 1)]
+        depth, number, _ = max(metas, key=lambda meta: meta[2])
+        for level in range(min(depth, DEPTH_MAX), 1, -1):
+            page = os.pread(fd, size, number * size)
+            numbers, lowest_keys = _branch(page, _offsets(page))
+            first = bisect_right(lowest_keys, start, lo=1) - 1
+            if level == 2:
+                for leaf in numbers[first : bisect_left(lowest_keys, self._end, lo=1)]:
+                    os.posix_fadvise(fd, leaf * size, size, os.POSIX_FADV_WILLNEED)
+            elif first + 1 < len(numbers):
+                following = lowest_keys[first + 1]
+            number = numbers[first]
+        return following
+
+
+def _major_faults() -> int:
+    return resource.getrusage(resource.RUSAGE_SELF).ru_majflt
+
+
+def _offsets(page: bytes) -> Sequence[int]:
+    """Return the positions of the nodes in a page."""
+    end = _PAGE.unpack_from(page)[2]
+    return struct.unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size)
+
+
+def _branch(page: bytes, offsets: Sequence[int]) -> tuple[list[int], list[bytes]]:
+    """Return the pages below a branch, and their lowest keys. The first key is not stored."""
     numbers, lowest_keys = [], []
     for offset in offsets:
         low, high, key_bytes = _NODE.unpack_from(page, offset)
         numbers.append(low | high << 32)
         lowest_keys.append(page[offset + _NODE.size : offset + _NODE.size + key_bytes])
-    return numbers[bisect_right(lowest_keys, start, lo=1) - 1 :]  # the first key is not stored
+    return numbers, lowest_keys
+
+
+def _children(page: bytes, offsets: Sequence[int], start: bytes) -> list[int]:
+    """Return the pages below a branch that can hold keys from `start` on."""
+    numbers, lowest_keys = _branch(page, offsets)
+    return numbers[bisect_right(lowest_keys, start, lo=1) - 1 :]

@@ -18,6 +18,7 @@ from random import Random
 import pytest
 from sortedcontainers import SortedDict
 
+from faunadb.disk import lmdb_pages
 from faunadb.disk.lmdb_engine import (
     LmdbEngine,
     LmdbEngines,
@@ -25,6 +26,7 @@ from faunadb.disk.lmdb_engine import (
     scrub,
 )
 from faunadb.errors import Corrupt
+from faunadb.store.keyspace import blocks as pair_blocks
 from faunadb.store.keyspace.blocks import BLOCK_BYTES_MAX
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
 
@@ -132,6 +134,34 @@ def test_blocks_hold_the_pairs_of_a_scan(engine: LmdbEngine, count: int) -> None
 
             assert list(reader.scan(start, end)) == list(chain(*blocks))
             assert all(sum(len(x) for _, x in block[:-1]) <= BLOCK_BYTES_MAX for block in blocks)
+
+
+@pytest.mark.parametrize("waits_for_disk", [False, True])
+def test_long_scan_requests_its_leaves_ahead_once_it_has_waited_for_the_disk(
+    engine: LmdbEngine, monkeypatch: pytest.MonkeyPatch, *, waits_for_disk: bool
+) -> None:
+    keys = [b"key%0200d" % number for number in range(4000)]  # Long keys make the tree deep.
+    with engine.write() as writer:
+        writer.put_many((key, b"") for key in keys)
+    faults, requested = iter(range(10**6)), bytearray()
+    monkeypatch.setattr(lmdb_pages, "_major_faults", lambda: next(faults) * waits_for_disk)
+    monkeypatch.setattr(pair_blocks, "BLOCK_PAIRS_MAX", 64)
+    monkeypatch.setattr(
+        os,
+        "posix_fadvise",
+        lambda fd, offset, size, _: requested.extend(os.pread(fd, size, offset)),
+    )
+
+    with engine.read() as reader:
+        late = [
+            block[-1][0]
+            for block in reader.scan_blocks(keys[0], keys[3000], 1)
+            if block[0][0] > keys[400] and block[-1][0] not in requested
+        ]
+
+    assert waits_for_disk == (not late)
+    assert waits_for_disk == bool(requested)
+    assert keys[3100] not in requested
 
 
 def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> None:
