@@ -19,14 +19,17 @@ import statistics
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 from bench.compare import results
 from bench.compare.measure import cpu_s
 
-from support.process.cluster import Cluster, MemberProcess, cluster
+from support.process.cluster import SECRET, Cluster, MemberProcess, cluster
 from support.process.memory_limit import memory_limit
 
 RESULT = Path(__file__).parent / "results" / "queries.json"
@@ -34,6 +37,7 @@ MEMORY_BYTES = 1 << 30
 DRIVER_TIMEOUT_MS = 5000
 LOAD_TIMEOUT_S = 120
 BATCH = 1000  # documents per transaction
+LOADING_CLIENTS = 3
 SAMPLE_S = 0.25  # A fast query is repeated for this long in each sample.
 CUSTOMERS = 5000
 COMMON_WORDS = """printer login invoice refund password network error crash slow screen email export
@@ -87,7 +91,9 @@ QUERIES = {
     "Tickets: report on the open 20%": f'Ticket.where(.status == "open").{REPORT}',
     "Tickets: report on the closed 70%": f'Ticket.where(.status == "closed").{REPORT}',
     "Tickets: filtered count in an index": 'Ticket.byStatus("open").where(.priority >= 4).count()',
-    "Tickets: list without an index": "Ticket.where(.priority >= 4).order(.minutes).take(25)",
+    "Tickets: list without an index": (
+        "Ticket.where(.priority >= 4).order(desc(.created)).take(25)"
+    ),
 }
 RATIOS = {
     "Users: `where` on the indexed field": "Users: index lookup",
@@ -192,9 +198,15 @@ def fill(member: MemberProcess, options: argparse.Namespace) -> None:
     ]
     for statement, count, row in steps:
         print(f"running {statement.partition('(')[0]} {count:,} times", file=sys.stderr)
-        for numbers in batches(count):
-            arguments = {"rows": list(map(row, numbers))}
-            write(member, {"query": f"rows.forEach(row => {statement})", "arguments": arguments})
+        with ThreadPoolExecutor(LOADING_CLIENTS) as clients:
+            list(clients.map(partial(write_rows, member, statement, row), batches(count)))
+
+
+def write_rows(
+    member: MemberProcess, statement: str, row: Callable[[int], Any], numbers: range
+) -> None:
+    arguments = {"rows": list(map(row, numbers))}
+    write(member, {"query": f"rows.forEach(row => {statement})", "arguments": arguments})
 
 
 def batches(count: int) -> Iterator[range]:
@@ -213,23 +225,33 @@ def measure(member: MemberProcess, text: str, samples: int) -> dict[str, Any]:
 
     The first run reads from the disk whatever the earlier queries have not, and has a long timeout.
     """
-    start_s = time.monotonic()
-    member.query(text, LOAD_TIMEOUT_S, {"x-query-timeout-ms": f"{LOAD_TIMEOUT_S}000"})
-    first = {"first_ms": round((time.monotonic() - start_s) * 1000, 1)}
-    headers = {"x-query-timeout-ms": str(DRIVER_TIMEOUT_MS)}
-    cpu_ms, elapsed_ms = [], []
-    for _ in range(samples):
-        runs, start_cpu_s, start_s = 0, cpu_s(member.pid), time.monotonic()
-        while not runs or time.monotonic() - start_s < SAMPLE_S:
-            response, runs = member.query(text, LOAD_TIMEOUT_S, headers), runs + 1
-            if response.status != 200:
-                return first | {"error": response.body["error"]["code"]}
-        elapsed_ms.append((time.monotonic() - start_s) * 1000 / runs)
-        cpu_ms.append((cpu_s(member.pid) - start_cpu_s) * 1000 / runs)
+    address = member.address
+    with closing(HTTPConnection(address.host, address.client_port, LOAD_TIMEOUT_S)) as connection:
+        start_s = time.monotonic()
+        run_query(connection, text, LOAD_TIMEOUT_S * 1000)
+        first = {"first_ms": round((time.monotonic() - start_s) * 1000, 1)}
+        cpu_ms, elapsed_ms = [], []
+        for _ in range(samples):
+            runs, start_cpu_s, start_s = 0, cpu_s(member.pid), time.monotonic()
+            while not runs or time.monotonic() - start_s < SAMPLE_S:
+                if (error := run_query(connection, text, DRIVER_TIMEOUT_MS)) is not None:
+                    return first | {"error": error}
+                runs += 1
+            elapsed_ms.append((time.monotonic() - start_s) * 1000 / runs)
+            cpu_ms.append((cpu_s(member.pid) - start_cpu_s) * 1000 / runs)
     return first | {
         "cpu_ms": round(statistics.median(cpu_ms), 3),
         "elapsed_ms": round(statistics.median(elapsed_ms), 3),
     }
+
+
+def run_query(connection: HTTPConnection, text: str, timeout_ms: int) -> str | None:
+    """Run a query on a connection that stays open, as a driver does. Return its error code."""
+    headers = {"authorization": f"Bearer {SECRET}", "x-query-timeout-ms": str(timeout_ms)}
+    connection.request("POST", "/query/1", json.dumps({"query": text}).encode(), headers)
+    response = connection.getresponse()
+    body = response.read()
+    return None if response.status == 200 else str(json.loads(body)["error"]["code"])
 
 
 if __name__ == "__main__":
