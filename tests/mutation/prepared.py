@@ -59,8 +59,8 @@ MUTATIONS = (
     Mutation(
         name="update skips an index although the TTL changes",
         file="store/indexes/entries.py",
-        old=" or old.ttl != new.ttl:",
-        new=":",
+        old="if old.ttl != new.ttl:",
+        new="if False:",
         test=RANDOM,
     ),
     Mutation(
