@@ -15,6 +15,7 @@ from mutation.disk import MUTATIONS as DISK
 from mutation.model import Mutation
 from mutation.network import MUTATIONS as NETWORK
 from mutation.node import MUTATIONS as NODE
+from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
 from mutation.state import MUTATIONS as STATE
@@ -30,6 +31,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *BATCHES,
     *DATABASES,
     *AUTHORIZATION,
+    *PLANNER,
     *PREPARED,
     *BACKUPS,
 )

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.requests import Query
+from faunadb.node.requests import FeedRequest, Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import tagged
 
@@ -175,6 +175,17 @@ def test_imported_document_that_violates_its_type_is_found() -> None:
     store.import_request("\n".join(map(json.dumps, lines)).encode())
 
     assert 1 == store.data("C.where(.tags.includes('a')).count()")
+
+
+def test_event_sources_do_not_depend_on_plans_or_marks() -> None:
+    store = store_with("collection C { index byA { terms [.a] }; index byY { values [.p.y] } }")
+    store.data("C.create({ id: 1, a: 'x', p: {} })")
+    tokens = store.data("[C.where(.a == 'x').eventSource(), C.byY().eventSource()]")
+    store.data("C(1)!.update({ p: null })")  # It adds a mark, and changes no entry.
+
+    pages = [store.feed(FeedRequest(token, 16)) for token in tokens]
+
+    assert [["update"], []] == [[event["type"] for event in page["events"]] for page in pages]
 
 
 def test_plans_are_absent_unless_requested(store: EngineStore) -> None:

@@ -1,0 +1,39 @@
+"""Mutations that make a planned query differ from a plain scan."""
+
+from mutation.model import Mutation
+
+PLANS = "tests/unit/faunadb/fql/planner/test_plans.py"
+IRREGULAR = f"{PLANS}::test_index_is_not_used_while_a_readable_document_is_irregular"
+CONFLICTS = "tests/unit/faunadb/fql/planner/test_plan_conflicts.py"
+
+MUTATIONS = (
+    Mutation(
+        name="plan ignores irregular documents",
+        file="fql/planner/fields.py",
+        old="        if not path.can_be_irregular:\n",
+        new="        if True:\n",
+        test=IRREGULAR,
+    ),
+    Mutation(
+        name="plan depends on the marks of hidden documents",
+        file="fql/planner/fields.py",
+        old="next(authorized_entries(rt, rows, coll, None, self._reader, at), None)",
+        new="next(iter(rows), None)",
+        test=IRREGULAR,
+    ),
+    Mutation(
+        name="documents that a block looks up are missing from the read set",
+        file="store/row_blocks.py",
+        old="        self._buffer.record_point_reads(map(key_of, pairs))\n",
+        new="",
+        test=CONFLICTS,
+    ),
+    Mutation(
+        name="forEach sorts again after its callback has written",
+        file="fql/stdlib/sets.py",
+        old=" and rt.effect_limit == WRITE):\n",
+        new=" and False):\n",
+        test="tests/unit/faunadb/fql/test_reports.py"
+        "::test_callback_that_changes_the_sort_key_visits_each_document_once",
+    ),
+)
