@@ -38,7 +38,8 @@ EXAMPLES: dict[str, dict[str, Any]] = {
         **dict.fromkeys(("history_days", "ttl_days", "document_ttls")),
         "indexes": {
             "body": {"terms": [TERM], "values": [{**TERM, "order": "asc"}], "queryable": True}
-            | STATUS
+            | STATUS,
+            "words": {"text": [{"field": ".a"}], "language": "n"},
         },
         "constraints": [
             {"check": {"name": "n", "body": CODE}},

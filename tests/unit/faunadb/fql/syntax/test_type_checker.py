@@ -43,6 +43,9 @@ ILL_TYPED = {
     "F.all().map(d => [d.c, d.b]).toArray()",  # reads a field that a migration removed
     "F.all().map(d => [d.a, d.i, d.s]).toArray()",  # likewise
     '[F.byA("x").count(), F.byA(0).map(.s).toArray()]',  # looks up a term of the former type
+    # An extension that is not called is a missing member, as it was in Fauna.
+    '["a".trim, "a".trim?.(), [1].join, Time.now().format, UUID.random, User.upsert]',
+    "[N.all().sum, N.all().groupBy, Set.sum]",
 }
 
 
