@@ -14,10 +14,25 @@ const UNKNOWN_OUTCOME =
 
 export type Arguments = Record<string, Value>;
 
+/** One kind of read that a query made, as `x-explain` reports it. */
+export interface Plan {
+  operation: string;
+  collection?: string;
+  index?: string;
+  times: number;
+  documents?: number;
+}
+
 export interface QueryResult {
   data: Value;
   summary: string;
-  stats: { query_time_ms: number; read_ops: number; write_ops: number; compute_ops: number };
+  stats: {
+    query_time_ms: number;
+    read_ops: number;
+    write_ops: number;
+    compute_ops: number;
+    plans?: Plan[];
+  };
 }
 
 interface ErrorBody {

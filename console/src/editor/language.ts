@@ -4,9 +4,9 @@ import { StreamLanguage, type StringStream } from "@codemirror/language";
 
 export const FQL_KEYWORDS = ["at", "else", "if", "isa", "let"];
 export const FSL_KEYWORDS = (
-  "access provider collection function role index terms values unique check compute migrations " +
-  "history_days ttl_days document_ttls privileges membership predicate issuer jwks_uri " +
-  "add drop move split backfill move_conflicts move_wildcard add_wildcard " +
+  "access provider collection function role index terms values text language unique check " +
+  "compute migrations history_days ttl_days document_ttls privileges membership predicate " +
+  "issuer jwks_uri add drop move split backfill move_conflicts move_wildcard add_wildcard " +
   "read write create create_with_id delete history_read call"
 ).split(" ");
 const CONSTANTS = ["null", "true", "false"];

@@ -171,7 +171,10 @@ def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) 
 
 def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Database) -> None:
     database.query("Array.sequence(0, 20).forEach(n => Thing.create({ n: n }))")
-    tab.run("Collection.create({ name: 'Pet', fields: { nickname: { signature: 'String' } } })")
+    tab.run(
+        "Collection.create({ name: 'Pet', fields: { nickname: { signature: 'String' } },"
+        " indexes: { search: { text: [{ field: '.nickname' }] } } })"
+    )
     options = tab.page.get_by_role("option")
 
     tab.write("Query", "Thing.all()\n  .map(x => x + )")
@@ -194,11 +197,31 @@ def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Datab
         ("Th", "Thing"),
         ("Pet.all().fir", "first"),
         ("Pet.where(.nic", "nickname"),
+        ("Pet.ups", "upsert"),
+        ("Pet.search('a').grou", "groupBy"),
+        ("Pet.all().groupBy(.nickname, { a: Set.aver", "average"),
+        ("UUID.random().padS", "padStart"),
     ]:
         tab.write("Query", text)
         tab.page.keyboard.press("Control+Space")
         expect(options.first.locator(".cm-completionLabel")).to_have_text(first)
     screenshot(tab, "completion")
+
+
+def test_explain_shows_the_plan_and_the_hints(tab: Tab, database: Database) -> None:
+    database.query("Array.sequence(0, 20).forEach(n => Thing.create({ n: n }))")
+    tab.write("Query", "Thing.where(.n > 16).order(.n) { n }")
+    tab.click("Run and explain")
+    expect(tab.rows("Plan")).to_have_text([re.compile("^sort"), re.compile("^scanThing.*20$")])
+    expect(tab.rows("Plan").last).to_be_in_viewport()
+    expect(tab.page.get_by_text("`index byN { values [.n] }`")).to_be_visible()
+    screenshot(tab, "explain")
+    tab.click("Table")
+    expect(tab.rows("Result")).to_have_text(["17", "18", "19"])
+
+    tab.run("Thing.where(.n == 1) { n }")
+    expect(tab.rows("Result")).to_have_text(["1"])
+    expect(tab.button("Plan")).to_have_count(0)
 
 
 def test_editing_preserves_the_type_of_every_value(tab: Tab, database: Database) -> None:

@@ -34,19 +34,20 @@ export function QueryPage({ client }: PageProps) {
     setText(next);
   }
 
-  function run() {
+  function run(headers = {}) {
     const query = latest.current.text;
     if (!query.trim()) return;
     start(async () => {
       setSent(query);
       setResult(undefined);
       addToHistory(client, query);
-      const outcome = await client.run(query);
+      const outcome = await client.run(query, {}, headers);
       setResult(outcome);
       if (outcome.stats.write_ops > 0) setEnvironment(readEnvironment(client));
     });
   }
 
+  const canRun = !isBusy && text.trim() !== "";
   const summary = error instanceof ApiError && text === sent ? error.summary : "";
   return (
     <div class="columns">
@@ -56,7 +57,10 @@ export function QueryPage({ client }: PageProps) {
           <Button kind="quiet" icon="clock" onClick={() => setHistory(!hasHistory)}>
             History
           </Button>
-          <Button kind="primary" icon="play" disabled={isBusy || !text.trim()} onClick={run}>
+          <Button disabled={!canRun} onClick={() => run({ "x-explain": "true" })}>
+            Run and explain
+          </Button>
+          <Button kind="primary" icon="play" disabled={!canRun} onClick={() => run()}>
             Run <kbd aria-hidden="true">{RUN_KEYS}</kbd>
           </Button>
         </div>

@@ -1,8 +1,8 @@
-// The result of a query, as a table or as JSON, with its statistics and further pages.
+// The result of a query, as a table or as JSON, with its statistics, plan and further pages.
 
 import { useMemo, useState } from "preact/hooks";
 
-import type { Client, QueryResult } from "../../api/client";
+import type { Client, Plan, QueryResult } from "../../api/client";
 import { nextPage } from "../../api/documents";
 import { Editor } from "../../editor/Editor";
 import { Button, Tabs } from "../../ui/controls";
@@ -12,7 +12,7 @@ import { ValueTable } from "../../ui/ValueTable";
 import { formatJson } from "../../values/format";
 import { pageOf, type Page, type Value } from "../../values/value";
 
-const VIEWS = ["Table", "JSON"] as const;
+type View = "Table" | "JSON" | "Plan";
 
 const count = (number: number, noun: string) =>
   `${number.toLocaleString()} ${noun}${number === 1 ? "" : "s"}`;
@@ -22,16 +22,41 @@ function valueOf({ items, after }: Page): Value {
   return after ? fields.set("after", after) : fields;
 }
 
+function Explanation({ plans, summary }: { plans: Plan[]; summary: string }) {
+  const rows = plans.map(({ operation, collection = "", index = "", times, documents }) => {
+    const cells = { operation, collection, index, times, documents: documents ?? "" };
+    return new Map(Object.entries(cells).map(([name, cell]) => [name, cell.toLocaleString()]));
+  });
+  return (
+    <div class="scroll explanation" tabIndex={0}>
+      {rows.length > 0 ? (
+        <ValueTable label="Plan" rows={rows} />
+      ) : (
+        <p class="table-note">No collection or index was searched.</p>
+      )}
+      <pre>{summary}</pre>
+    </div>
+  );
+}
+
 export function Result({ client, result }: { client: Client; result: QueryResult }) {
-  const [view = "Table", setView] = useDraft<(typeof VIEWS)[number]>("result view");
+  const { data, stats, summary } = result;
+  const [format = "Table", setFormat] = useDraft<View>("result view");
+  const [view, setView] = useState<View>(stats.plans ? "Plan" : format);
   const [page, setPage] = useState(() => pageOf(result.data));
   const more = useAction();
-  const { data, stats, summary } = result;
   const list = page?.items ?? (Array.isArray(data) ? data : undefined);
   const json = useMemo(
     () => (view === "JSON" ? formatJson(page ? valueOf(page) : data) : ""),
     [view, page],
   );
+
+  const views: View[] = stats.plans ? ["Table", "JSON", "Plan"] : ["Table", "JSON"];
+
+  function select(next: View) {
+    setView(next);
+    if (next !== "Plan") setFormat(next);
+  }
 
   async function loadMore({ items, after }: Page) {
     const next = await nextPage(client, after);
@@ -41,7 +66,7 @@ export function Result({ client, result }: { client: Client; result: QueryResult
   return (
     <>
       <div class="toolbar">
-        <Tabs label="Result format" options={VIEWS} selected={view} onSelect={setView} />
+        <Tabs label="Result format" options={views} selected={view} onSelect={select} />
         <span class="stats" role="status">
           {list && <span>{count(list.length, "row")}</span>}
           <span>{stats.query_time_ms} ms</span>
@@ -55,12 +80,14 @@ export function Result({ client, result }: { client: Client; result: QueryResult
         )}
       </div>
       <ErrorNotice error={more.error} />
-      {summary && (
+      {summary && !stats.plans && (
         <Notice tone="neutral">
           <pre>{summary}</pre>
         </Notice>
       )}
-      {view === "JSON" ? (
+      {view === "Plan" ? (
+        <Explanation plans={stats.plans ?? []} summary={summary} />
+      ) : view === "JSON" ? (
         <Editor label="Result as JSON" text={json} />
       ) : list?.length === 0 ? (
         <Empty icon="table" title="No results" />
