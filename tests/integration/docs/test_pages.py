@@ -276,6 +276,16 @@ def test_backup_encryption_guide(tmp_path: Path) -> None:
     assert any(b"Ada" in path.read_bytes() for path in tmp_path.glob("*/restored/state-*/*"))
 
 
+def test_query_plans_guide(tmp_path: Path) -> None:
+    """The suggested index replaces the scan and the sort."""
+    output = run_page("how-to/query-plans.md", tmp_path)
+
+    plans = re.findall(r"^plan: ([\w .]*\w)", output, re.MULTILINE)
+    assert ["sort", "scan Book", "index Book.byYear"] == plans
+    assert 1 == output.count("`index byYear { values [.year] }`")
+    assert '"plans":[{"operation":"index","collection":"Book","index":"byYear"' in output
+
+
 def test_shell_guide(tmp_path: Path) -> None:
     output = run_page("how-to/shell.md", tmp_path)
 
