@@ -18,6 +18,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower_operators import lower_binary
+from faunadb.fql.compiler.projection import project
 from faunadb.fql.compiler.scope import (
     NODES_PER_STEP,
     OBJECT_NODES,
@@ -38,7 +39,6 @@ from faunadb.fql.executor.member_access import (
     resolve_callee,
     unbound_variable,
 )
-from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.calls import call_value, is_callable
 from faunadb.fql.runtime.display import display, joined, type_name
 from faunadb.fql.runtime.documents import (
