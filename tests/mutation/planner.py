@@ -4,7 +4,10 @@ from mutation.model import Mutation
 
 PLANS = "tests/unit/faunadb/fql/planner/test_plans.py"
 IRREGULAR = f"{PLANS}::test_index_is_not_used_while_a_readable_document_is_irregular"
-CONFLICTS = "tests/unit/faunadb/fql/planner/test_plan_conflicts.py"
+CONFLICTS = (
+    "tests/unit/faunadb/fql/planner/test_plan_conflicts.py"
+    "::test_write_that_changes_the_result_conflicts"
+)
 
 MUTATIONS = (
     Mutation(
