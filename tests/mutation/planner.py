@@ -33,7 +33,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="forEach sorts again after its callback has written",
-        file="fql/stdlib/sets.py",
+        file="fql/executor/pages.py",
         old=" and rt.effect_limit == WRITE):\n",
         new=" and False):\n",
         test="tests/unit/faunadb/fql/test_reports.py"

@@ -7,7 +7,6 @@ callbacks must not write. Eager methods read the set. The callbacks of `forEach`
 Note: a derived set inherits the page size of its source, except for the result of `concat`.
 """
 
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -20,6 +19,7 @@ from faunadb.fql.executor.cursors import (
     freeze_order_at,
 )
 from faunadb.fql.executor.index_lookup import authorize_list
+from faunadb.fql.executor.pages import page, pages
 from faunadb.fql.executor.search import SearchSet
 from faunadb.fql.executor.sets import (
     SETS,
@@ -28,7 +28,6 @@ from faunadb.fql.executor.sets import (
     DistinctSet,
     DropSet,
     FlatMapSet,
-    GroupSet,
     IndexSet,
     MapSet,
     OrderSet,
@@ -38,7 +37,6 @@ from faunadb.fql.executor.sets import (
     WhereSet,
     head,
     iterate,
-    page,
     parts_of,
     read_all,
     reversed_set,
@@ -53,7 +51,6 @@ from faunadb.fql.runtime.state import (
     PAGE_SIZE_MAX,
     READ,
     SERVER_ROLES,
-    WRITE,
     Cursor,
     Runtime,
     SetValue,
@@ -319,31 +316,6 @@ def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
         for item in items:
             seed = call_value(rt, reducer, (seed, item))
     return seed
-
-
-def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
-    """Yield all elements in pages, so that a callback never writes while a scan is open.
-
-    Each page of a sorted set sorts it again, so those pages grow. A callback could move elements
-    between them, so a query that may write reads all of the largest ones in advance.
-    """
-    items, position = page(rt, source, size, None)
-    is_sorted = position is not None and _has_sorted_part(rt, source)
-    while position is not None:
-        if not (is_sorted and size == PAGE_SIZE_MAX and rt.effect_limit == WRITE):
-            yield items
-            items = []
-        size = min(4 * size, PAGE_SIZE_MAX) if is_sorted else size
-        more, position = page(rt, source, size, position)
-        items += more
-    yield items
-
-
-def _has_sorted_part(rt: Runtime, source: SetValue) -> bool:
-    rt.charge(1)
-    return isinstance(source, OrderSet | GroupSet | DistinctSet) or any(
-        _has_sorted_part(rt, part) for part in parts_of(source).values()
-    )
 
 
 @method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)

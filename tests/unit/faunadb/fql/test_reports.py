@@ -5,8 +5,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.fql.executor import aggregates, blocks, sets
-from faunadb.fql.stdlib import sets as set_methods
+from faunadb.fql.executor import aggregates, blocks, pages, sets
 from support.fql.engine_store import EngineStore
 
 SOURCES = ["T.all()", "T.byB()", "T.all().where(.a != 9)", "T.all().order(desc(.b))"]
@@ -42,6 +41,7 @@ def all_pages(store: EngineStore, query: str) -> tuple[list[Any], list[int]]:
 @pytest.fixture(name="small_limits")
 def _small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sets, "ELEMENTS_MAX", 7)
+    monkeypatch.setattr(pages, "ELEMENTS_MAX", 7)
     monkeypatch.setattr(blocks, "BATCH_ELEMENTS", 4)
 
 
@@ -146,8 +146,8 @@ def test_sorted_set_that_shrinks_below_the_limit_skips_nothing() -> None:
 def test_callback_that_changes_the_sort_key_visits_each_document_once(
     source: str, change: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(set_methods, "PAGE_SIZE_MAX", 7)
-    monkeypatch.setattr(set_methods.pages, "__defaults__", (7,))
+    monkeypatch.setattr(pages, "PAGE_SIZE_MAX", 7)
+    monkeypatch.setattr(pages.pages, "__defaults__", (7,))
     store = store_with([{"id": n, "n": 0, "b": n} for n in range(30)])
 
     store.data(f"{source}.forEach(d => d.update({{ b: d.b {change}, n: d.n + 1 }}))")

@@ -1,0 +1,179 @@
+"""Pagination of sets, with the page boundaries of Fauna. `sets.py` describes the positions."""
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from faunadb.fql.executor.blocks import block_scan
+from faunadb.fql.executor.sets import (
+    ConcatSet,
+    DistinctSet,
+    DropSet,
+    FlatMapSet,
+    GroupSet,
+    MapSet,
+    OrderSet,
+    TakeSet,
+    WhereSet,
+    head,
+    parts_of,
+)
+from faunadb.fql.runtime.calls import call_set_callback, set_predicate_holds
+from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE_MAX, WRITE, Runtime, SetValue
+
+WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
+Page = tuple[list[Any], Any]
+
+
+def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
+    """Return up to `size` elements and the position to resume after, or None at the end of the set.
+
+    A `map` function runs only for the elements of the page, not for the lookahead element that
+    shows whether more follow. For the same reason, a page that ends exactly with one part of a
+    `concat` or `flatMap` does not examine the next part. The next page may then be empty, as in
+    Fauna.
+    """
+    paginate = _PAGINATORS.get(type(source))
+    if paginate is not None:
+        return paginate(rt, source, size, after)
+    items: list[Any] = []
+    next_after = None
+    for item, position in head(source, size + 1, after).elements(rt, after):
+        if len(items) == size:
+            return items, next_after
+        items.append(item)
+        next_after = position
+    return items, None
+
+
+def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
+    """Yield all elements in pages, so that a callback never writes while a scan is open.
+
+    Each page of a sorted set sorts it again, so those pages grow. A callback could move elements
+    between them, so a query that may write reads all of the largest ones in advance.
+    """
+    items, position = page(rt, source, size, None)
+    is_sorted = position is not None and _has_sorted_part(rt, source)
+    while position is not None:
+        if not (is_sorted and size == PAGE_SIZE_MAX and rt.effect_limit == WRITE):
+            yield items
+            items = []
+        size = min(4 * size, PAGE_SIZE_MAX) if is_sorted else size
+        more, position = page(rt, source, size, position)
+        items += more
+    yield items
+
+
+def _has_sorted_part(rt: Runtime, source: SetValue) -> bool:
+    rt.charge(1)
+    return isinstance(source, OrderSet | GroupSet | DistinctSet) or any(
+        _has_sorted_part(rt, part) for part in parts_of(source).values()
+    )
+
+
+def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Page:
+    """Scan the source in batches that start at the page size (at least 16) and grow fourfold.
+
+    A page that is full at the end of a batch ends there. This avoids scanning an entire collection
+    only to learn that nothing else matches. The next page may then be empty, as in Fauna.
+    """
+    planned = rt.planner.filtered(rt, source)
+    if planned is not source:
+        return page(rt, planned, size, after)
+    items: list[Any] = []
+    next_after = None
+    left = step = max(size, WHERE_BATCH_MIN)
+    is_direct = not isinstance(source.source, WhereSet | MapSet)  # Its elements are the rows.
+    if is_direct and size and (scan := block_scan(rt, source, after)):
+        for value, position in scan.elements(rt):
+            if len(items) == size:
+                return items, next_after
+            items.append(value)
+            next_after = position
+            if len(items) == size:
+                scan.rows_max = scan.row_count + _where_batch(step, scan.row_count)[0]
+        if scan.is_finished:
+            return items, None
+        after, (left, step) = scan.position, _where_batch(step, scan.row_count)
+    for value, position in source.source.elements(rt, after):
+        if left == 0:
+            if len(items) == size:
+                return items, next_after
+            left = step = min(step * 4, ELEMENTS_MAX)
+        left -= 1
+        if set_predicate_holds(rt, source.function, value, source.at):
+            if len(items) == size:
+                return items, next_after
+            items.append(value)
+            next_after = position
+    return items, None
+
+
+def _where_batch(step: int, count: int) -> tuple[int, int]:
+    """Return the rest and the size of the batch after `count` elements. The first has `step`."""
+    while count > step:
+        count, step = count - step, min(step * 4, ELEMENTS_MAX)
+    return step - count, step
+
+
+def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
+    items, next_after = page(rt, source.source, size, after)
+    return [
+        call_set_callback(rt, source.function, (item,), source.at) for item in items
+    ], next_after
+
+
+def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
+    taken, inner = (0, None) if after is None else after
+    left = source.limit - taken
+    # Within the limit, a sorted source need not find the element that shows whether more follow.
+    items, next_after = page(rt, head(source.source, left, inner), min(size, left), inner)
+    taken += len(items)
+    return items, None if next_after is None or taken >= source.limit else [taken, next_after]
+
+
+def _paginate_drop(rt: Runtime, source: DropSet, size: int, after: Any) -> Page:
+    dropped = max(0, source.amount) if after is None else 0
+    while dropped > ELEMENTS_MAX:
+        items, after = page(rt, source.source, ELEMENTS_MAX, after)
+        if after is None:
+            return [], None
+        dropped -= len(items)
+    items, next_after = page(rt, source.source, dropped + size, after)
+    return items[dropped:], next_after
+
+
+def _paginate_concat(rt: Runtime, source: ConcatSet, size: int, after: Any) -> Page:
+    rt.charge(1)
+    side, inner = (0, None) if after is None else after
+    items: list[Any] = []
+    if side == 0:
+        items, next_after = page(rt, source.first, size, inner)
+        if next_after is not None or len(items) == size:
+            return items, [1, None] if next_after is None else [0, next_after]
+        inner = None
+    more, next_after = page(rt, source.second, size - len(items), inner)
+    return items + more, None if next_after is None else [1, next_after]
+
+
+def _paginate_flat_map(rt: Runtime, source: FlatMapSet, size: int, after: Any) -> Page:
+    outer, inner = (None, None) if after is None else after
+    items: list[Any] = []
+    for value, position in source.source.elements(rt, outer):
+        if len(items) == size:
+            return items, [outer, None]
+        more, next_after = page(rt, source.part(rt, value), size - len(items), inner)
+        items += more
+        if next_after is not None:
+            return items, [outer, next_after]
+        outer, inner = position, None
+    return items, None
+
+
+_PAGINATORS: dict[type[SetValue], Callable[[Runtime, Any, int, Any], Page]] = {
+    WhereSet: _paginate_where,
+    MapSet: _paginate_map,
+    TakeSet: _paginate_take,
+    DropSet: _paginate_drop,
+    ConcatSet: _paginate_concat,
+    FlatMapSet: _paginate_flat_map,
+}
