@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from faunadb.errors import QueryError
 from faunadb.fql.executor.blocks import block_scan
 from faunadb.fql.executor.sets import (
     ConcatSet,
@@ -75,15 +76,20 @@ def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Pag
 
     A page that is full at the end of a batch ends there. This avoids scanning an entire collection
     only to learn that nothing else matches. The next page may then be empty, as in Fauna.
+
+    The batch of a plan reaches further than that of a scan, so only a scan may fail the page.
     """
-    planned = rt.planner.filtered(rt, source)
+    planned, logged = rt.planner.filtered(rt, source), len(rt.log)
     if planned is not source:
-        return page(rt, planned, size, after)
+        try:
+            return page(rt, planned, size, after)
+        except QueryError:
+            del rt.log[logged:]
     items: list[Any] = []
     next_after = None
     left = step = max(size, WHERE_BATCH_MIN)
     is_direct = not isinstance(source.source, WhereSet | MapSet)  # Its elements are the rows.
-    if is_direct and size and (scan := block_scan(rt, source, after)):
+    if is_direct and planned is source and size and (scan := block_scan(rt, source, after)):
         for value, position in scan.elements(rt):
             if len(items) == size:
                 return items, next_after

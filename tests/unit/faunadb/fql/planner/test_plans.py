@@ -188,6 +188,18 @@ def test_event_sources_do_not_depend_on_plans_or_marks() -> None:
     assert [["update"], []] == [[event["type"] for event in page["events"]] for page in pages]
 
 
+def test_page_does_not_fail_for_a_document_that_a_scan_would_not_reach() -> None:
+    store = store_with("collection C { index byA { terms [.a] } }")
+    store.data("Set.sequence(0, 40).forEach(n => C.create({ id: n, a: n % 39, b: true }))")
+    store.data("C(39)!.update({ b: 'not a Boolean' })")
+    source = "C.where(.a == 0 && .b).map(.id)"
+
+    page = store.data(f"{source}.paginate(1)")
+
+    assert ["0"] == page["data"]
+    assert "type_mismatch" == store.error("Set.paginate(after)", after=page["after"])
+
+
 def test_plans_are_absent_unless_requested(store: EngineStore) -> None:
     assert "plans" not in store.query("T.all()")["stats"]
 

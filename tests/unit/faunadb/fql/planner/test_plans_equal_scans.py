@@ -157,7 +157,13 @@ class Scenario:
             source = f"C.i{named}({', '.join(map(self.value, terms))})"
             source, parts = source + rng.choice(["", ".reverse()"]), []
         parts += [self.condition(path, is_term=False) for path in values if rng.random() < 0.5]
-        extras = ["d.shown", "d.id == 7", "d.c != d.b", self.condition(".c", is_term=False)]
+        extras = [
+            "d.shown",
+            "d.id == 7",
+            "d.c * 2 > 0",
+            "d.c != d.b",
+            self.condition(".c", is_term=False),
+        ]
         parts += rng.sample(extras, rng.random() < 0.3)
         rng.shuffle(parts)
         joint = rng.choice([" && ", " && ", ").where(d => "])
@@ -185,6 +191,7 @@ class Scenario:
         reads += [".firstWhere(d => d.b == v)?.id", ".map(d => [d.a, d.b, d.tags]).toArray()"]
         reads += [f".map({rng.choice(PATHS)}).distinct().toArray()"] * 2
         reads += [".groupBy(.b, { low: Set.min(.c) }).toArray()", ".isEmpty()"]
+        reads += [".take(2).map(.id).paginate().data"]
         update = "d => d.update({ a: v, b: box.v, visits: (d.visits ?? 0) + 1 })"
         read, test = rng.choice(reads), f"d => {self.condition('.a', is_term=True)}"
         forms = [source + read] * 6 + [
@@ -251,14 +258,16 @@ class Scenario:
         if plain["status"] != 200:
             return
         self.store.now_us -= SECOND_US  # A document could expire in between.
-        page = self.store.data(f"{start}.paginate(2)", who)
-        found = page["data"]
-        while "after" in page:
+        text, found = f"{start}.paginate(2)", []
+        while text:
+            page, plain_page = self.both(text, who)
+            if page["status"] != 200:  # A page may look at more documents than it returns.
+                assert plain_page["status"] != 200, (who, start)
+                return
+            found += page["data"]["data"]
+            text = page["data"].get("after") and f"Set.paginate('{page['data']['after']}')"
             if self.rng.random() < 0.3 and "C.i" not in source:
                 self.define()
-            with self.store.as_worker() if self.rng.random() < 0.5 else nullcontext():
-                page = self.store.data("Set.paginate(after)", who, hints=False, after=page["after"])
-            found += page["data"]
         assert plain["data"] == found, (who, start)
 
 
