@@ -55,6 +55,16 @@ class Path(msgspec.Struct, frozen=True):
         """Whether a query may read another value at this path than an index does."""
         return (self.mva or len(self.parts) > 1) and int not in map(type, self.parts)
 
+    def is_regular_in(self, value: Value, *, is_term: bool) -> bool:
+        """Return whether a query and an index read this path alike in the fields `value`."""
+        for name in self.parts:
+            if not isinstance(value, dict):
+                return value is None and is_term  # No lookup of a term would find this document.
+            value = value.get(str(name))
+        if not self.mva or value is None:
+            return True
+        return isinstance(value, list) and list not in map(type, value)
+
 
 class IndexValue(msgspec.Struct, frozen=True):
     """A field that an index covers and sorts by."""

@@ -8,8 +8,8 @@ mark in the index next to its entries. The query planner uses these paths only i
 Note: declared field types cannot replace the marks, because an import does not check them.
 """
 
-from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
-from faunadb.model.values import Fields, Value
+from faunadb.model.schema import CollectionDefinition, IndexDefinition
+from faunadb.model.values import Fields
 
 
 def is_irregular(coll: CollectionDefinition, index: IndexDefinition, data: Fields) -> bool:
@@ -18,16 +18,6 @@ def is_irregular(coll: CollectionDefinition, index: IndexDefinition, data: Field
         path.can_be_irregular
         and path.parts[0] != "data"
         and path.parts[0] not in coll.computed_field_names
-        and not _is_regular(path, data, is_term=number < len(index.terms))
+        and not path.is_regular_in(data, is_term=number < len(index.terms))
         for number, path in enumerate(index.paths)
     )
-
-
-def _is_regular(path: Path, value: Value, *, is_term: bool) -> bool:
-    for name in path.parts:
-        if not isinstance(value, dict):
-            return value is None and is_term  # No lookup of a term would find this document.
-        value = value.get(str(name))
-    if not path.mva or value is None:
-        return True
-    return isinstance(value, list) and list not in map(type, value)
