@@ -7,10 +7,16 @@ there (`store/indexes/marks.py`).
 Invariants: only the marks of readable documents count, so a plan does not reveal the others.
 """
 
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any
+
 from faunadb.fql.executor.scans import authorized_entries
-from faunadb.fql.runtime.documents import SPECIAL_FIELDS
+from faunadb.fql.runtime.documents import SPECIAL_FIELDS, read_at
 from faunadb.fql.runtime.state import Context, Runtime
 from faunadb.model.schema import CollectionDefinition, IndexDefinition, Path
+
+SAMPLE_SIZE = 16
 
 
 class Fields:
@@ -35,6 +41,16 @@ class Fields:
         covering = [index for index in coll.indexes if not index.text and _covers(index, path)]
         complete = [index for index in covering if index.is_complete_at(ts)]
         return all(map(self._has_no_marks, complete)) if complete else not covering
+
+    def suits_new_index(self, path: Path, *, is_term: bool) -> bool:
+        """Return whether the first readable documents would have no mark in an index on `path`."""
+        if not path.can_be_irregular:
+            return True
+        rt, coll, at = self._rt, self._coll.id, self._at
+        rows: Iterator[tuple[int, list[Any]]] = ((one.id, []) for one in rt.view.scan(coll, at=at))
+        sample = islice(authorized_entries(rt, rows, coll, None, self._reader, at), SAMPLE_SIZE)
+        versions = (rt.run_as(self._reader, read_at, rt, doc, at) for doc, _ in sample)
+        return all(path.is_regular_in(one.data, is_term=is_term) for one in versions if one)
 
     def _has_no_marks(self, index: IndexDefinition) -> bool:
         if not index.has_marks:

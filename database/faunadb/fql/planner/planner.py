@@ -24,6 +24,7 @@ from faunadb.fql.planner.choice import (
     LOOKUPS_MAX,
     Between,
     Constraint,
+    OneOf,
     bounds,
     choose,
     direction,
@@ -299,7 +300,10 @@ class _Selection:
             return
         functions = [function, *(one.function for one in self._filters)]
         if all(rt.may_explain(getattr(one, "author", None)) for one in functions):
-            definition = missing_index(self._coll.indexes, constraints, order)
+            suits = self._fields.suits_new_index
+            usable = [one for one in constraints if suits(one.path, is_term=type(one) is OneOf)]
+            order = order if all(suits(one.path, is_term=False) for one in order) else ()
+            definition = missing_index(self._coll.indexes, usable, order)
             if definition is not None:
                 rt.hints.on_missing_index(
                     self.base,

@@ -244,6 +244,38 @@ def test_suggestion_for_an_order_warns_about_strings(
     assert warns == ("To sort by strings, call that index by name" in store.query(text)["summary"])
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("C.where(.title.includes('x'))", []),
+        ("C.where(.owner.id == '1')", []),
+        ("C.where(.owner.title == 'text')", []),
+        ("C.all().order(.owner.title)", []),
+        ("C.where(.title == 'x' && .owner.title == 'x')", ["terms [.title]"]),
+        ("C.where(.tags.includes('x'))", ["terms [mva(.tags)]"]),
+        ("C.where(.address.city == 'x')", ["terms [.address.city]"]),
+    ],
+)
+def test_suggestion_omits_substrings_and_fields_of_references(
+    text: str, expected: list[str]
+) -> None:
+    store = store_with("collection C {}")
+    store.data("C.create({ id: 1, title: 'text', owner: C(1), tags: [], address: { city: 'x' } })")
+    assert expected == re.findall(r"`index \w+ { (.*) }`", store.query(text)["summary"])
+
+
+def test_hidden_document_does_not_change_a_suggestion() -> None:
+    store = store_with(
+        "collection C {}\nrole R { privileges C { read { predicate (d => d.ok) } } }"
+    )
+    store.data("C.create({ id: 2, ok: true, tags: ['x'] })")
+    before = store.query("C.where(.tags.includes('x'))", "@role/R")
+    store.data("C.create({ id: 1, ok: false, tags: 'x' })")
+    after = store.query("C.where(.tags.includes('x'))", "@role/R")
+    assert "mva(.tags)" in after["summary"]
+    assert (before["summary"], before["stats"]) == (after["summary"], after["stats"])
+
+
 def test_hints_link_to_sections_of_the_manual(store: EngineStore) -> None:
     summary = store.query("[T.where(.z == 1).count(), T.byA('x')]")["summary"]
     anchors = set(re.findall(r"docs/how-to/query-plans\.md#(\w+)", summary))
