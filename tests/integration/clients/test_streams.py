@@ -204,6 +204,41 @@ def test_stream_survives_a_large_transaction_and_resumes_within_it(
     assert summarize(events[3901:]) == summarize(resumed.wait_for(301))
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("count", [5_000, 50_000])
+@pytest.mark.parametrize("is_limited", [False, True])
+def test_stream_delivers_a_large_update_once_although_its_member_is_killed(
+    count: int, is_limited: bool
+) -> None:
+    """The collection keeps no history. The limited role can read every second document."""
+    with cluster(3) as members:
+        leader, (victim, _) = members.leader(), members.followers()
+        for text in (
+            "Collection.create({ name: 'D', history_days: 0 })",
+            f"Set.sequence(0, {count}).forEach(n => D.create({{ id: n, n: n }}))",
+            """Role.create({ name: "even",
+              privileges: { resource: "D", actions: { read: "d => d.n % 2 == 0" } } })""",
+        ):
+            assert 200 == leader.query(text, TIMEOUT_S).status
+        secret = leader.query("Key.create({ role: 'even' }).secret").data if is_limited else SECRET
+        source = Client(endpoint=victim.address.endpoint, secret=secret).query(
+            fql("D.all().map(d => { n: d.n, changed: d.changed }).eventSource()")
+        )
+        listener = Listener(victim.address.endpoint, source.data, RETRY_OPTIONS, secret)
+        assert leader.query("D(0)!.update({ changed: false }).id").data
+        listener.wait_for(1)
+        update = "D.all().forEach(.update({ changed: true }))"
+        assert 200 == leader.query(update, TIMEOUT_S).status
+        assert leader.query("D.create({ n: -2 }).id").data
+        listener.wait_for(count // 10)
+        victim.kill()
+        assert len(listener.events) < count // (1 + is_limited)
+        victim.start()
+
+        updates = [("update", n) for n in (0, *range(0, count, 1 + is_limited))]
+        assert [*updates, ("add", -2)] == summarize(listener.wait_for(len(updates) + 1))
+
+
 def test_stream_resumes_after_member_restart() -> None:
     """The driver reconnects with its cursor, and no event is lost or duplicated."""
     with cluster(3) as members:
