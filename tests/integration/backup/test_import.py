@@ -19,12 +19,14 @@ from support.process.cluster import (
     TIMEOUT_S,
     Cluster,
     MemberProcess,
+    run_program,
     wait_until,
 )
 from support.s3 import s3_server
 
 pytestmark = pytest.mark.process
 ROWS = 8_000
+POSTS = 20
 
 
 @contextmanager
@@ -89,6 +91,38 @@ def test_export_is_replicated_and_audited_and_its_users_log_in(
         return [line for line in lines if "import_batch.create" in line and "Credential" in line]
 
     assert "/shop" in wait_until(audit_lines, "the audit entry")[0]
+
+
+@pytest.mark.extended
+def test_indexes_on_text_survive_an_import_an_export_and_another_import(
+    shared_cluster: Cluster, tmp_path: Path
+) -> None:
+    """The computed fields need a worker, and the entries make a batch end early."""
+    member = shared_cluster.followers()[0]
+    schema = """collection Post {
+      compute slug = (p => p.title.toLowerCase().replaceAllRegex("[^a-z0-9]+", "-"))
+      compute words = (p => p.body.split(" ").map(.toLowerCase()).where(.length > 2).distinct())
+      index bySlug { terms [.slug] }
+      index byWord { terms [mva(.words)] }
+      index search { text [.title, .body] }
+    }"""
+    body = " ".join(f"Word{number}" for number in range(1500))
+    posts = [tagged("Post", n, title=f"Hello, World {n}", body=body) for n in range(POSTS)]
+    write_export(tmp_path / "first", {"Post": posts}, schema)
+    counts = """[Post.bySlug("hello-world-7"), Post.byWord("word1499"), Post.search("7 word0")]
+      .map(.count())"""
+    connection = "--endpoint", member.address.endpoint, "--secret", SECRET
+
+    for name in ("first", "second"):
+        assert member.query(f"Database.create({{name: '{name}'}})").data
+        assert f"Imported {POSTS} documents" in run_import(
+            member, tmp_path, name, "--database", name
+        )
+        assert [1, POSTS, 1] == query(member, name, counts)
+        if name == "first":
+            run_program("export", str(tmp_path / "second"), "--database", name, *connection)
+        query(member, name, "Post(7)!.delete(); null")
+        assert [0, POSTS - 1, 0] == query(member, name, counts)
 
 
 def test_export_is_read_from_an_object_store(shared_cluster: Cluster, tmp_path: Path) -> None:

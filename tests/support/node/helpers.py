@@ -26,3 +26,10 @@ def request(host: Host, nonce: int = 1) -> RequestId:
 def stall_log(host: Host) -> None:
     """Stall the host's log, so that no further write becomes durable."""
     host.log.stalled = True
+
+
+def run_workers(host: Host) -> None:
+    """Evaluate all pending worker jobs of a member."""
+    while host.workers.jobs:
+        host.workers.evaluate()()
+        host.cluster.pump()

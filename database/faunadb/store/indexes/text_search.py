@@ -10,9 +10,12 @@ Note: the postings are those at the start of the search, but a word list is read
 If a query changes a document before its search has met it, the new text can decide on the match.
 """
 
+from array import array
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from heapq import heappop, heappush, heapreplace, merge
-from itertools import chain, islice, takewhile
+from itertools import groupby, islice
 
 from faunadb.model.words import stems
 from faunadb.store.indexes.text import SEPARATOR, STEM_END, WEIGHT_MAX, WORD_LIST
@@ -24,7 +27,7 @@ Match = tuple[int, int]  # The negated score and the document ID, which sort in 
 
 _RANK = -keys.SUFFIX_BYTES - keys.ID_BYTES - 1  # The position of the rank in a key.
 _ID = slice(_RANK + 1, -keys.SUFFIX_BYTES)
-_READ_AHEAD = 4  # Most words have fewer postings, and then need no open scan.
+_READ_AHEAD = 8  # Most words have fewer postings, and then need no open scan.
 
 
 def query_terms(words: list[str], language: str, *, prefix: bool) -> list[Term]:
@@ -71,23 +74,36 @@ class TextSearch:
     def _postings(self, term: Term) -> Iterator[Match]:
         """Return the postings of all words that match `term`, best first."""
         lists = [
-            [self._stem_postings(start, None)] if start.endswith(STEM_END) else self._words(start)
+            self._stem_postings(start, None) if start.endswith(STEM_END) else self._prefixed(start)
             for start in term
         ]
-        return merge(*chain.from_iterable(lists))
+        return merge(*lists)
 
-    def _words(self, prefix: bytes) -> Iterator[Iterator[Match]]:
-        """Yield the postings of each word that begins with `prefix`."""
+    def _prefixed(self, prefix: bytes) -> Iterator[Match]:
+        """Return the postings of all words that begin with `prefix`, best first.
+
+        The first postings of each word are read at once. A word with more keeps its scan open,
+        which takes kilobytes. Reading further ahead after each such word limits their number to
+        about the square root of the number of postings.
+        """
         start, end = self._head + prefix, keys.successor(self._head + prefix)
-        while True:
-            self._charge()
-            pairs = self._scan(start, end)
-            if (first := next(pairs, None)) is None:
-                return
-            start = keys.successor(first[0][:_RANK])
-            rest = takewhile((start,).__gt__, pairs)
-            ahead = [first, *islice(rest, _READ_AHEAD)]
-            yield map(_posting, chain(ahead, rest) if len(ahead) > _READ_AHEAD else ahead)
+        ids_by_rank: dict[int, array[int]] = defaultdict(partial(array, "Q"))
+        open_scans: list[Iterator[Match]] = []
+        while start < end:
+            scan, start = self._scan(start, end), end
+            count = _READ_AHEAD + len(open_scans) // 4
+            for word, pairs in groupby(scan, lambda pair: pair[0][:_RANK]):
+                self._charge()
+                postings = map(_posting, pairs)
+                ahead = [*islice(postings, count)]
+                for rank, doc_id in ahead:
+                    ids_by_rank[rank].append(doc_id)
+                if len(ahead) == count:
+                    open_scans.append(postings)
+                    start = keys.successor(word)
+                    break
+        read = ((rank, each) for rank in sorted(ids_by_rank) for each in sorted(ids_by_rank[rank]))
+        return merge(read, *open_scans)
 
     def _ranked(self, terms: Sequence[Term]) -> Iterator[Match]:
         lists = [self._postings(term) for term in terms]

@@ -7,6 +7,7 @@ import tracemalloc
 import unicodedata
 from pathlib import Path
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -14,12 +15,17 @@ from faunadb.errors import QueryError
 from faunadb.fql.fsl.files import InvalidSchemaFiles
 from faunadb.model import words
 from faunadb.model.codec import QueryResponse
+from faunadb.store.catalog import definitions, index_backfill
+from faunadb.store.history.mvcc_gc import RemovalPlanner
+from faunadb.store.horizon import DAY_US
 from faunadb.store.indexes.text import _weight, postings
+from faunadb.store.keyspace import keys
 from faunadb.store.meter import UNMETERED
 from faunadb.store.writes import buffer
 from support.fql.engine_store import EngineStore
 from support.fql.real_store import RealStore
 from support.node.cluster import Cluster, query
+from support.node.helpers import run_workers, value
 
 INDEX = "{ search: { text: [{ field: 'title' }, { field: 'body' }], language: '%s' } }"
 COLLECTION = f"Collection.create({{ name: 'T', history_days: 1, indexes: {INDEX} }}).name"
@@ -156,6 +162,26 @@ def test_update_and_expiry_remove_a_document_from_the_results() -> None:
     assert [0, 0, 1] == store.data(counts)
 
 
+def test_garbage_collection_removes_the_entries_of_expired_and_deleted_documents() -> None:
+    store = store_with()
+    store.data(
+        """T.create({ id: 1, title: "red foxes" })
+        T.create({ title: "red hens", ttl: Time.now().add(1, "hour") }).id"""
+    )
+    store.data("T(1)!.delete(); null")
+    world, planner = store.world, RemovalPlanner(store.world.schemas.at)
+    assert any(b"hens" in key for key in world.kv.pairs)
+
+    for _ in range(20):
+        with world.kv.read() as reader:
+            command = planner.next(reader, store.now_us + 2 * DAY_US)
+        if command is not None:
+            world.append(command)
+            world.apply()
+
+    assert not any(key.startswith(keys.INDEXES) for key in world.kv.pairs)
+
+
 def test_first_page_reads_few_postings_of_a_common_word() -> None:
     store = store_with()
     store.data(
@@ -169,6 +195,102 @@ def test_first_page_reads_few_postings_of_a_common_word() -> None:
     whole_list = store.query("T.search('common').count()")["stats"]["storage_bytes_read"]
     for search in ("'common'", "'common rare'", "'common usual'", "'co', { prefix: true }"):
         assert bytes_read(search) < whole_list / 10, search
+
+
+@pytest.mark.parametrize("documents", [1, 12])
+def test_prefix_of_many_words_needs_few_scans(
+    monkeypatch: pytest.MonkeyPatch, documents: int
+) -> None:
+    """Each scan stays open until the search ends, and copies the query's own writes."""
+    store = store_with("none")
+    body = " ".join(f"a{number}" for number in range(500))
+    store.data(f"Set.sequence(0, {documents}).forEach(_ => T.create({{ body: '{body}' }}))")
+    scans = create_autospec(buffer.Buffer.live_pairs, side_effect=buffer.Buffer.live_pairs)
+    monkeypatch.setattr(buffer.Buffer, "live_pairs", scans)
+
+    assert documents == store.data("T.search('a', { prefix: true }).count()")
+    assert 0 < scans.call_count < 30
+
+
+@pytest.mark.parametrize("search", ["'red'", "'red fox'", "'r', { prefix: true }"])
+def test_search_does_not_meet_the_documents_that_its_loop_writes(search: str) -> None:
+    store = store_with()
+    store.data("Set.sequence(0, 30).forEach(n => T.create({ title: 'red fox', n: 0 }))")
+    store.data(
+        f"""T.search({search}).forEach(t => {{
+          T.create({{ title: t.title }})
+          t.update({{ title: "the red fox of the forest", n: t.n + 1 }})
+        }})"""
+    )
+
+    assert [60, 30] == store.data("[T.all().count(), T.where(.n == 1).count()]")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_long_write_that_searches_conflicts_with_each_write_that_changes_its_results(
+    seed: int,
+) -> None:
+    """The other write commits after the worker's evaluation, so it must be seen."""
+    rng, host = random.Random(seed), Cluster(1).elect()
+    host.data(COLLECTION % "english")
+
+    def write(doc_id: int) -> None:
+        text = " ".join(rng.choices(VOCABULARY, k=rng.randrange(6)))
+        host.data(f"T({doc_id})?.delete(); T.create({{ id: {doc_id}, title: '{text}' }}).id")
+
+    for doc_id in range(12):
+        write(doc_id)
+    for _ in range(25):
+        text, prefix = " ".join(rng.sample(VOCABULARY, 2)[: rng.randint(1, 2)]), rng.random() < 0.5
+        search = (
+            f"T.search('{text}', {{ prefix: {json.dumps(prefix)} }}).take(2).map(.id).toArray()"
+        )
+        outcomes = host.submit(query(f"'a'.matches('a'); T.create({{}}); {search}"))
+        host.cluster.pump()
+        finish = host.workers.evaluate()
+        write(rng.randrange(14))
+        finish()
+        host.cluster.pump()
+        run_workers(host)
+
+        assert host.data(search) == value(outcomes[0])
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_index_that_is_built_during_writes_equals_a_ranking_without_an_index(
+    monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    """The writes commit between the evaluation of each step and its proposal."""
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 0)
+    monkeypatch.setattr(index_backfill, "STEP_ENTRIES_MAX", 25)
+    rng, host = random.Random(seed), Cluster(1).elect()
+    host.workers.holds_builds = True
+    documents: dict[int, list[str]] = {}
+
+    def write(doc_id: int) -> None:
+        title = documents.pop(doc_id, [""])[0]
+        script = f"T({doc_id})?.delete()"
+        if rng.random() < 0.8:
+            title = " ".join([*title.split()[1:], *rng.choices(VOCABULARY, k=2)])
+            documents[doc_id] = [title]
+            script += f"; T.create({{ id: {doc_id}, title: '{title}' }})"
+        host.data(f"{script}; null")
+
+    host.data("Collection.create({ name: 'T' }).name")
+    for doc_id in [*range(20)] * 2:
+        write(doc_id)
+    host.data(f"T.definition.update({{ indexes: {INDEX % 'english'} }}).name")
+    while host.data("T.definition.indexes.search.status") == "building":
+        host.cluster.tick()
+        if host.workers.jobs:
+            finish = host.workers.evaluate()
+            for doc_id in rng.sample(range(22), 8):
+                write(doc_id)
+            finish()
+
+    for text in (*VOCABULARY, "run cat", "x happy", "ca"):
+        found = host.data(f"T.search('{text}', {{ prefix: true }}).map(.id).toArray()")
+        assert expected_ids(documents, text, prefix=True) == found
 
 
 @pytest.mark.parametrize(
@@ -270,8 +392,7 @@ def test_long_text_is_analyzed_in_a_worker() -> None:
         host.submit(query(f"T.create({{ body: '{text}' }}).id"))
         host.cluster.pump()
         assert 1 == len(host.workers.jobs)
-        host.workers.evaluate()()
-        host.cluster.pump()
+        run_workers(host)
 
     assert [1, 1] == host.data("[T.search('a').count(), T.search('7 1999').count()]")
 

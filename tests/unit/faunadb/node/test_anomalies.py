@@ -9,6 +9,7 @@ from faunadb.node.requests import FeedRequest, Outcome, Query
 from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.horizon import HISTORY_MIN_US
 from support.node.cluster import Cluster, Host, query
+from support.node.helpers import run_workers
 
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"  # long enough to need a worker
 
@@ -17,13 +18,6 @@ def data(outcome: Outcome) -> object:
     assert isinstance(outcome, QueryResponse), outcome
     assert 200 == outcome.http_status, outcome.summary
     return json.loads(outcome.data)
-
-
-def run_workers(host: Host) -> None:
-    """Evaluate all pending worker jobs of a member."""
-    while host.workers.jobs:
-        host.workers.evaluate()()
-        host.cluster.pump()
 
 
 @pytest.fixture
@@ -181,7 +175,9 @@ def test_expensive_indexed_field_is_computed_only_in_workers(one: Host, words: s
     )
     one.data(f"C.create({{ id: 1, text: '{text}' }}).id")
     index = "{ byWord: { terms: [{ field: 'words', mva: true }] } }"
+    before = one.data("Time.now().toString()")
     in_worker(query(f"C.definition.update({{ indexes: {index} }}).name"))
+    assert 1 == in_worker(query(f"at (Time('{before}')) {{ C.byWord('a').count() }}"))
     source = one.data("C.byWord('b').map(.id).eventSource()")
     in_worker(query(f"C(1)!.update({{ text: '{text}b' }}).id"))
     assert 1 == one.data("C.byWord('b').count()")
