@@ -128,6 +128,6 @@ def test_two_bulk_commands_share_one_run_beside_other_writers(shared_cluster: Cl
             stop.set()
 
     assert f"Updated {DOCUMENTS:,} of {DOCUMENTS:,} documents" in outputs
-    assert "run the same command again" not in outputs.lower()
+    assert "to resume" not in outputs
     assert DOCUMENTS == child.query("A.where(.n == 1).count()")
     assert DOCUMENTS // 100 == child.query(f"A.where(.live == {writer.result()}).count()")

@@ -58,6 +58,7 @@ def run_bulk(connection: Connection, options: Options) -> None:
         line.close()
         click.echo(f"{run.summary(progress)}.")
         if not options.dry_run:
+            run.advice = "The change is complete. Repeating the command could apply it again."
             run.end(progress)  # Only now does the same command start a new run.
 
 
@@ -69,6 +70,8 @@ class _Run(ClusterClient):
     def __init__(self, connection: Connection, options: Options) -> None:
         super().__init__(connection, options.retry_s)
         self._options, self._size = options, options.batch_size
+        if options.restart:
+            self.advice = "Run the same command without --restart to resume."
         call = "delete()" if options.fields is None else f"update(\n{options.fields.strip()}\n)"
         where = options.where.strip() or "_ => true"
         self._change = BulkChange(options.collection, where, f"doc => doc.{call}")
@@ -114,7 +117,8 @@ class _Run(ClusterClient):
             )
         return RequestFailed(
             f"{error.message}\nThis batch was not applied. {self.summary(progress)} before it. "
-            "After you have removed the cause, run the same command again."
+            f"Remove the cause first. {self.advice} With another --where or --set, the change "
+            "starts again at the first document."
         )
 
     def end(self, progress: BulkProgress | None) -> None:

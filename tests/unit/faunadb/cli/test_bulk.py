@@ -119,6 +119,21 @@ def test_restart_discards_the_position(server: Server) -> None:
     assert [2, 0, 2, *ONCE[3:]] == server.counts()
 
 
+@pytest.mark.parametrize("restart", [(), ("--restart",)])
+@pytest.mark.parametrize("number", range(3, REQUESTS + 1))
+def test_advice_after_a_failure_changes_no_document_twice(
+    server: Server, number: int, restart: tuple[str, ...]
+) -> None:
+    server.lose_response(number + len(restart), 503)
+    output = server.run(*INCREMENT, *restart, "--retry-for", "0", status=1)
+    if "without --restart to resume" in output:
+        server.run(*INCREMENT)
+    elif "again to resume" in output:
+        server.run(*INCREMENT, *restart)
+
+    assert ONCE == server.counts()
+
+
 def test_command_stops_if_another_one_has_finished_its_run(server: Server) -> None:
     def run_another(number: int) -> None:
         if number == 2:
@@ -128,7 +143,7 @@ def test_command_stops_if_another_one_has_finished_its_run(server: Server) -> No
 
     output = server.run(*INCREMENT, status=1)
     assert "Another command has finished" in output
-    assert "run the same command again" not in output
+    assert "to resume" not in output
     assert ONCE == server.counts()
 
 
@@ -197,6 +212,7 @@ def test_run_ends_although_documents_are_created(server: Server) -> None:
         (("A", "--where", "d => d.delete() == null"), 1, "ID 0 failed"),
         (("Key", "--all"), 1, "does not exist"),
         (("B", "--all"), 1, "Unbound variable `B`"),
+        (("A", "--where", ".n == '\udcff'"), 2, "valid UTF-8"),
         (("A",), 2, "either --where or --all"),
         (("A", "--where", " "), 2, "either --where or --all"),
         (("A", "--all", "--where", ".n == 1"), 2, "either --where or --all"),
