@@ -47,7 +47,7 @@ from faunadb.fql.documents.writes import (
 )
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
-from faunadb.fql.runtime.budget import READ_STEPS, STEPS_OFF_LOOP
+from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.documents import (
     RESERVED_FIELDS,
     document_value,
@@ -232,7 +232,7 @@ def validate_definition(
 ) -> Fields:
     """Return the fields as they will be stored. Raises `constraint_failure` if they are invalid."""
     if coll in NAMED_COLLECTIONS and len(str(stored)) > DEFINITION_CHARS_ON_LOOP_MAX:
-        rt.charge(STEPS_OFF_LOOP)
+        rt.require_worker()
     if coll == SystemCollection.COLLECTION:
         charge_schema_change(rt)
     if coll == SystemCollection.COLLECTION and old is not None:

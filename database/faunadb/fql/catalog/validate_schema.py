@@ -18,7 +18,7 @@ from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_errors import find_mismatches, type_text
 from faunadb.fql.fsl.printer import fits_parameters
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
-from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
+from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
 from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import Runtime
@@ -70,7 +70,7 @@ Problem = tuple[str, str] | tuple[str, str, str] | tuple[str, str, str, bool]
 def charge_schema_change(rt: Runtime) -> None:
     """Move a change of a large schema to a worker, because it parses the existing definitions."""
     if rt.schema.size_bytes > _SCHEMA_BYTES_ON_LOOP_MAX:
-        rt.charge(STEPS_OFF_LOOP)
+        rt.require_worker()
 
 
 def find_schema_errors(rt: Runtime) -> list[SchemaError]:

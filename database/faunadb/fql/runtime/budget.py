@@ -10,6 +10,7 @@ A step is roughly one call or `STEP_BYTES` of data. Steps are charged before the
 - A call of a built-in function costs the length of its strings and arrays (`registry.Method`).
 - Processing a whole value costs its expanded size (`sizes.charge_value`).
 - Any other loop or allocation whose size a query chooses must charge for itself.
+- Work that cannot be interrupted calls `Runtime.require_worker` first.
 
 Note: the Python stack is limited too. `Budget.deep` means that the caller runs on a thread with a
 stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Without it, a deeply
@@ -24,8 +25,6 @@ RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames ea
 STACK_BYTES_DEEP = 512 * 1024 * 1024
 FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
 STEPS_ON_LOOP = 4_000  # The budget on the event loop: about 1 ms.
-# The charge for an operation that cannot be interrupted. It forces the query onto a worker.
-STEPS_OFF_LOOP = 2 * STEPS_ON_LOOP
 CLOCK_STEPS = 128  # On the event loop, the time limit is checked after this many steps.
 STEP_BYTES = 64  # The characters or bytes that one step may process.
 ELEMENT_BYTES = 16  # The size of an array element or a field, besides its content.

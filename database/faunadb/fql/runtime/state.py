@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, Protocol, Self, TypeVar
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_OFF_LOOP, OverBudget
+from faunadb.fql.runtime.budget import CLOCK_STEPS, FRAMES_MAX, STEPS_ON_LOOP, OverBudget
 from faunadb.fql.runtime.errors import invalid_effect
 from faunadb.fql.runtime.view import Document, View
 from faunadb.fql.syntax.simple import Term
@@ -637,7 +637,7 @@ class Runtime:
 
         It charges nothing, so a query in a worker can do such work any number of times.
         """
-        if self.steps_left < STEPS_OFF_LOOP:
+        if self.steps_left <= STEPS_ON_LOOP:
             raise OverBudget
 
     def charge_bytes_read(self) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 from faunadb.fql.catalog.error_locations import invalid_update, visible_files
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
-from faunadb.fql.runtime.budget import ROW_STEPS, STEPS_OFF_LOOP
+from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.typecheck.definitions import (
@@ -67,7 +67,7 @@ def check_file_types(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]
 
 def _check_database(rt: Runtime, child: Document) -> None:
     """Require that a child database and the descendants that inherit its setting have no errors."""
-    rt.charge(STEPS_OFF_LOOP)
+    rt.require_worker()
     pending = [(rt.view.inspect(child), str(child.data["name"]))]
     while pending:
         view, path = pending.pop()
