@@ -16,6 +16,7 @@ import resource
 import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 
 from faunadb.errors import Corrupt
 
@@ -179,12 +180,19 @@ class ReadAhead:
             numbers, lowest_keys = _branch(page, _offsets(page))
             first = bisect_right(lowest_keys, start, lo=1) - 1
             if level == 2:
-                for leaf in numbers[first : bisect_left(lowest_keys, self._end, lo=1)]:
-                    os.posix_fadvise(fd, leaf * size, size, os.POSIX_FADV_WILLNEED)
+                for leaf, count in _runs(numbers[first : bisect_left(lowest_keys, self._end, 1)]):
+                    os.posix_fadvise(fd, leaf * size, count * size, os.POSIX_FADV_WILLNEED)
             elif first + 1 < len(numbers):
                 following = lowest_keys[first + 1]
             number = numbers[first]
         return following
+
+
+def _runs(numbers: list[int]) -> Iterator[tuple[int, int]]:
+    """Yield the first number and the length of each run of consecutive page numbers."""
+    for _, run in groupby(enumerate(sorted(numbers)), lambda pair: pair[1] - pair[0]):
+        (_, first), *others = run
+        yield first, 1 + len(others)
 
 
 def _major_faults() -> int:
