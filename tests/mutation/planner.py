@@ -13,8 +13,8 @@ MUTATIONS = (
     Mutation(
         name="plan ignores irregular documents",
         file="fql/planner/fields.py",
-        old="        if not path.can_be_irregular:\n",
-        new="        if True:\n",
+        old="        if not path.can_be_irregular:\n            return True\n        rt.charge(",
+        new="        if True:\n            return True\n        rt.charge(",
         test=IRREGULAR,
     ),
     Mutation(
