@@ -61,6 +61,7 @@ CRC_BYTES = 4
 _CRC, _VALUE = slice(CRC_BYTES), slice(CRC_BYTES, None)  # the two parts of a stored value
 _crc_of, _value_of = itemgetter(_CRC), itemgetter(_VALUE)
 _AFTER_ALL_KEYS = b"\xff" * (KEY_BYTES_MAX + 1)
+_NO_GAP = b"", b""
 _pack_crc = struct.Struct("<I").pack
 
 _CORRUPTION_ERRORS = (
@@ -181,16 +182,21 @@ class LmdbPin:
 
 
 class LmdbReader(BlockSource):
-    """A read transaction. It is a context manager and implements `Reader`."""
+    """A read transaction. It is a context manager and implements `Reader`.
 
-    __slots__ = ("_cursor", "_env", "_file", "_txn")
+    It remembers the last gap between two keys that it has verified. The creates of a batch share a
+    reader, and all look for their new IDs in the same gap.
+    """
+
+    __slots__ = ("_cursor", "_env", "_file", "_gap", "_txn")
 
     def __init__(self, env: Any, file: DirectoryFile | None = None) -> None:
         self._env, self._file = env, file
         self._cursor: Any = None
+        self._gap = _NO_GAP
 
     def __enter__(self) -> Self:
-        self._txn, self._cursor = self._env.begin(), None
+        self._txn, self._cursor, self._gap = self._env.begin(), None, _NO_GAP
         return self
 
     def __exit__(
@@ -213,6 +219,8 @@ class LmdbReader(BlockSource):
         return None
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        if end <= self._gap[1] and self._gap[0] < start:
+            return None
         try:
             cursor = self._cursor
             if cursor is None:  # A cursor that is already near the key need not start at the root.
@@ -223,6 +231,7 @@ class LmdbReader(BlockSource):
             _verify_gap(self._txn, below, above)
         except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
+        self._gap = below, above or _AFTER_ALL_KEYS
         return None
 
     def scan(
@@ -291,7 +300,7 @@ class LmdbWriter(LmdbReader):
         return self
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        self._cursor = None  # Writes may have moved it.
+        self._cursor, self._gap = None, _NO_GAP  # Writes may have changed them.
         return super().first(start, end)
 
     def __exit__(

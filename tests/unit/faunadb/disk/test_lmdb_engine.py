@@ -11,7 +11,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from itertools import chain, product
+from itertools import chain, combinations, product
 from pathlib import Path
 from random import Random
 
@@ -87,6 +87,30 @@ def test_engine_behaves_like_an_ordered_map(any_engine: LmdbEngine | SimEngine) 
                 assert next(iter(expected), None) == reader.first(start, end or b"z")
             assert reader.get(b"nothing") is None
     assert any_engine.written_bytes() > 0
+
+
+@pytest.mark.parametrize("stored", [b"", b"c", b"bd", b"ace"])
+def test_search_does_not_depend_on_the_search_before_it(engine: LmdbEngine, stored: bytes) -> None:
+    pairs = [(bytes([key]), bytes([key, key])) for key in stored]
+    with engine.write() as writer:
+        writer.put_many(pairs)
+
+    ranges = combinations([b"", b"a", b"b", b"c", b"d", b"e", b"f"], 2)
+    for earlier, (start, end) in product(ranges, repeat=2):
+        expected = next((pair for pair in pairs if start <= pair[0] < end), None)
+        with engine.read() as reader:
+            reader.first(*earlier)
+
+            assert expected == reader.first(start, end), (earlier, start, end)
+
+
+def test_repeated_search_of_a_writer_sees_its_writes(engine: LmdbEngine) -> None:
+    with engine.write() as writer:
+        assert writer.first(b"a", b"z") is None
+        writer.put_many([(b"b", b"1")])
+        assert (b"b", b"1") == writer.first(b"a", b"z")
+        writer.delete_many([b"b"])
+        assert writer.first(b"a", b"z") is None
 
 
 def test_exception_rolls_back_puts_and_deletes(any_engine: LmdbEngine | SimEngine) -> None:
