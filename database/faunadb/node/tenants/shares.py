@@ -6,12 +6,9 @@ others arrive. This is the dynamic threshold of shared switch buffers (Choudhury
 applied at each level of the tree of tenants.
 """
 
-from functools import lru_cache
-
 from faunadb.node.tenants.tenant import TenantPath, branches
 
 HELD_PER_FREE = 3
-_branches = lru_cache(4096)(branches)  # every request takes and releases several shares
 
 
 class Shares:
@@ -20,7 +17,9 @@ class Shares:
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
         self.used = 0
-        self._held: dict[TenantPath, int] = {}
+        self._held: dict[TenantPath, int] = {}  # by each node of the tree
+        # The changes that are not in `_held` yet. It is only needed when the budget is scarce.
+        self._changes: dict[TenantPath, int] = {}
 
     def allows(self, path: TenantPath, amount: int, extra: int = 0) -> bool:
         """Return whether the tenant may take `amount` more, with `extra` added to the capacity.
@@ -31,9 +30,10 @@ class Shares:
         capacity, used = self._capacity, self.used + amount
         free = capacity + extra - used
         is_plentiful = used <= (HELD_PER_FREE - 1) * min(free, capacity - used)  # no limit applies
-        if is_plentiful or not path or path[:1] not in self._held:
+        if is_plentiful or not path:
             return free >= 0
-        for depth, branch in enumerate(_branches(path)):
+        self._apply_changes()
+        for depth, branch in enumerate(branches(path)):
             held = self._held.get(branch)
             if held is None:
                 break  # a newcomer may use the room that its siblings had to leave
@@ -45,13 +45,15 @@ class Shares:
     def take(self, path: TenantPath, amount: int) -> None:
         """Charge `amount` to the tenant, whether or not it is allowed."""
         self.used += amount
-        if path:
-            held = self._held
-            for branch in _branches(path):
-                if total := held.get(branch, 0) + amount:
-                    held[branch] = total
-                else:
-                    held.pop(branch, None)
+        if change := self._changes.pop(path, 0) + amount:
+            self._changes[path] = change
 
     def release(self, path: TenantPath, amount: int) -> None:
         self.take(path, -amount)
+
+    def _apply_changes(self) -> None:
+        while self._changes:
+            path, change = self._changes.popitem()
+            for branch in branches(path):
+                if total := self._held.pop(branch, 0) + change:
+                    self._held[branch] = total

@@ -41,6 +41,15 @@ def test_root_secret_may_use_a_whole_budget_and_release_restores_it() -> None:
     assert 100 == fill(shares, ())
 
 
+def test_share_counts_what_was_taken_and_released_while_the_budget_was_plentiful() -> None:
+    shares = Shares(1000)
+    shares.release(SECOND, fill(shares, SECOND))
+    shares.take(HOSTILE, 300)
+    shares.release(HOSTILE, 100)
+
+    assert fill(Shares(1000), HOSTILE) == 200 + fill(shares, HOSTILE)
+
+
 def test_waiting_tenants_get_equal_time() -> None:
     """The hostile tenant's items cost 20 times as much, and it has a hundred keys."""
     queue, spent_s = FairQueue[float](), Counter[int]()
