@@ -30,7 +30,7 @@ CANCELLED = (
 )
 
 
-class Caller(msgspec.Struct, frozen=True, array_like=True):
+class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
     """The credentials of a request and the database that it addresses.
 
     The caller holds either the root secret or an unverified `claim`. `QueryEngine.enter` verifies

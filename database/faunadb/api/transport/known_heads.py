@@ -17,9 +17,9 @@ from faunadb.api.request import Request
 SHAPES_MAX = 256
 _EXPANSION_MAX = 9  # a header line has at least 4 bytes, and counts as at most 36 for the limit
 _VARYING = re.compile(
-    r"\r\n(content-length(?=: [0-9]{1,9}\r)|authorization|traceparent|x-last-txn-ts"
-    r"|x-fauna-request-id): ([!-~]++(?: [!-~]++)?)(?=\r\n)",
-    re.ASCII | re.IGNORECASE,
+    r"\r\n((?i:content-length(?=: [0-9]{1,9}\r)|authorization|traceparent|x-last-txn-ts"
+    r"|x-fauna-request-id)): ([!-~]++(?: [!-~]++)?)(?=\r\n)",
+    re.ASCII,
 )
 _NEED_PARSER = frozenset(("transfer-encoding", "upgrade", "expect"))
 
