@@ -1,10 +1,10 @@
-"""The tables of `docs/how-to/size-volumes.md` and `docs/internals/storage-design.md`.
+"""The tables of the sizing guide, the storage design and the ordinary queries in the manual.
 
     make bench NAME=sizing_report
 
-They are written from the results of `bench.sizing`, `bench.large_member` and `bench.compare`. A
-table replaces the one that has the same first heading. The data limits are computed by the code
-that enforces them.
+They are written from the results of `bench.sizing`, `bench.large_member`, `bench.queries` and
+`bench.compare`. A table replaces the one that has the same first heading. The data limits are
+computed by the code that enforces them.
 """
 
 import json
@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.compare import report, results
+from bench.compare.charts import number
 
 from faunadb.disk.space import MIB, data_limit_bytes
 
@@ -37,6 +38,7 @@ Row = Sequence[str]
 def pages() -> dict[Path, str]:
     """Return the text that each page should have."""
     sizing, large = _read("sizing.json"), _read("large-member.json")
+    queries = _read("queries.json")
     compared = report.Report(results.read(RESULTS / "storage-comparison.json"))
     sizes = [(name, f"{size:,}") for name, size in sizing["bytes_per_version"].items()]
     tables: dict[Path, list[list[Row]]] = {
@@ -47,6 +49,7 @@ def pages() -> dict[Path, str]:
             list(_load(large)),
         ],
         DESIGN: [list(_targets(sizing, large)), list(_comparison(compared))],
+        report.PAGE: [list(_queries(queries)), list(_queries_run(queries))],
     }
     return {page: _with_tables(page.read_text(), each) for page, each in tables.items()}
 
@@ -127,6 +130,32 @@ def _comparison(compared: report.Report) -> Iterator[Row]:
         if None not in ratios:
             title = f"{case.title}, fixed rate" if case.fixed_rate else case.title
             yield title, *(f"{ratio:.2f}" for ratio in ratios)
+
+
+def _queries(run: dict[str, Any]) -> Iterator[Row]:
+    yield "Query", "CPU time, ms", "Elapsed, ms", "First run, ms", "CPU time against"
+    for name, found in run["queries"].items():
+        cpu, elapsed, first = (
+            number(found[key]) if key in found else f"`{found['error']}`"
+            for key in ("cpu_ms", "elapsed_ms", "first_ms")
+        )
+        base = found.get("against", "").partition(": ")[2]
+        yield name, cpu, elapsed, first, base and f"{base}: {found['cpu_ratio']:.2f}"
+
+
+def _queries_run(run: dict[str, Any]) -> Iterator[Row]:
+    columns = {
+        "Commit": "commit",
+        "Users": "users",
+        "Tickets": "tickets",
+        "Finished jobs": "jobs",
+        "Memory limit, MiB": "memory_mib",
+        "Processors": "processors",
+        "Load average": "load_average_1_min",
+    }
+    yield "Measured on", *columns
+    values = (run[key] or "none" for key in columns.values())
+    yield run["date"][:10], *(each if type(each) is str else f"{each:,}" for each in values)
 
 
 def _compared(figures: Sequence[float | None], unit: str) -> Row:
