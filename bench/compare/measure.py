@@ -14,6 +14,7 @@ from bench.compare import workloads
 from bench.compare.programs import LOADGEN, install
 from bench.compare.systems import System
 
+from faunadb.server.process.system import cpu_time_s
 from support.process.cluster import DIE_WITH_PARENT
 
 Row = dict[str, Any]  # one measurement in the result file
@@ -28,7 +29,7 @@ def cpu_s(pid: int) -> float:
     """Return the CPU time of a process and all its descendants, including those that ended."""
     total_s = 0.0
     with suppress(OSError):  # a child may end at any time, and then counts for its parent
-        total_s = time.clock_gettime(~pid << 3 | 2)  # the result of clock_getcpuclockid(3)
+        total_s = cpu_time_s(pid)
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         total_s += (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
         total_s += sum(map(cpu_s, _children(pid)))

@@ -3,10 +3,10 @@
 `node/workers/pool.py` starts it and communicates through standard input and output. A worker has a
 large stack for deep recursion and a memory limit, and it is killed when its parent exits.
 
-When the workers are pinned to one CPU, each sleeps for a quarter of the time. If a CPU is never
-idle, the kernel stops searching for an idle CPU for waking tasks (its threshold is 85% total
+When the workers are pinned to one CPU, each sleeps for up to a quarter of the time. If a CPU is
+never idle, the kernel stops searching for an idle CPU for waking tasks (its threshold is 85% total
 utilization), which doubles the p99 latency of other clients. In `bench.bad_clients`, sleeping
-reduces that factor from 2.0 to 1.2.
+reduces that factor from 2.0 to 1.2. The worker of an idle member hardly sleeps.
 
 Note: standard output carries protocol frames. Nothing else may be printed there.
 """
@@ -49,13 +49,14 @@ from faunadb.server.process.memory import (
     current_plan,
     trim_heap,
 )
-from faunadb.server.process.system import SystemClock, SystemRandom, die_with_parent
+from faunadb.server.process.system import SystemClock, SystemRandom, cpu_time_s, die_with_parent
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 
 _CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
 _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
+_SLEEP_PER_MEMBER_CPU = 4  # a member that uses a twelfth of a CPU gets the full sleep
 _SLEEP_S_MAX = 0.01
 _OUT_OF_MEMORY = "The query exceeded the memory limit. Process less data per query."
 
@@ -82,21 +83,30 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
     configure_collector()
     thread = threading.Thread(target=worker.serve)
     thread.start()
-    _supervise(worker, thread)
+    _supervise(worker, thread, parent)
 
 
-def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
+def sleep_time_s(worker_cpu_s: float, member_cpu_s: float) -> float:
+    """Return how long to sleep, from the CPU time that each has used since the last sleep.
+
+    >>> [round(sleep_time_s(0.015, member_cpu_s), 4) for member_cpu_s in (0, 0.0002, 0.005)]
+    [0, 0.0008, 0.005]
+    """
+    return min(worker_cpu_s * _SLEEP_RATIO, member_cpu_s * _SLEEP_PER_MEMBER_CPU, _SLEEP_S_MAX)
+
+
+def _supervise(worker: "_Worker", thread: threading.Thread, parent: int) -> None:
     """Prevent a long query from holding a read transaction or a shared CPU for too long."""
     usleep = ctypes.PyDLL(None).usleep  # PyDLL holds the GIL, so all threads pause
-    last_sleep_s = time.process_time()
+    own_s, member_s = time.process_time(), cpu_time_s(parent)
     while thread.is_alive():
         worker.needs_supervision.wait()
         thread.join(_RUN_SLICE_S)
         worker.release_if_expired()
         if worker.is_evaluating and len(os.sched_getaffinity(0)) == 1:
-            sleep_s = (time.process_time() - last_sleep_s) * _SLEEP_RATIO
-            usleep(round(min(sleep_s, _SLEEP_S_MAX) * 1e6))
-            last_sleep_s = time.process_time()
+            last_own_s, last_member_s = own_s, member_s
+            own_s, member_s = time.process_time(), cpu_time_s(parent)
+            usleep(round(sleep_time_s(own_s - last_own_s, member_s - last_member_s) * 1e6))
 
 
 class _Worker:

@@ -17,6 +17,11 @@ def die_with_parent(parent: int) -> None:
         sys.exit()
 
 
+def cpu_time_s(pid: int) -> float:
+    """Return the CPU time of all threads of a process. Raises `OSError` if it does not exist."""
+    return time.clock_gettime(~pid << 3 | 2)  # the result of clock_getcpuclockid(3)
+
+
 class SystemClock:
     """Implements `ports.Clock`."""
 
