@@ -4,6 +4,9 @@ The modules declare their functions with the decorators of `runtime.registry`. T
 is generated from these declarations, so the docstring of a built-in is written for FQL users. Where
 Fauna's behaviour is surprising, the library reproduces it.
 
+The last paragraph of such a docstring holds examples. Each is a query followed by `// => RESULT` or
+`// error CODE: VALUE`, on the sample data of `docs/reference/fql-functions.md`. A test runs them.
+
 Note: a built-in exists only after its module is imported, so add every new module here.
 """
 

@@ -36,18 +36,32 @@ Items = list[Any]
 
 
 # `executor.member_access.get_index` implements indexing.
-declare("Array#", "[]", "(index: Int) => A", "Return the element at `index`, like `at()`.")
+declare(
+    "Array#",
+    "[]",
+    "(index: Int) => A",
+    """Return the element at `index`, like `at()`.
+
+    ["a", "b", "c"][1] // => "b"
+    """,
+)
 
 
 @getter("Array#", "length", "Number")
 def length(rt: Runtime, this: Items) -> int:
-    """Return the number of elements."""
+    """Return the number of elements.
+
+    ["a", "b", "c"].length // => 3
+    """
     return len(this)
 
 
 @method("Array", "sequence", "(from: Int, until: Int) => Array<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
-    """Return the integers from `from` up to but not including `until`, at most 16,000 of them."""
+    """Return the integers from `from` up to but not including `until`, at most 16,000 of them.
+
+    Array.sequence(1, 4) // => [1, 2, 3]
+    """
     if until - start > ELEMENTS_MAX:
         raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
     rt.charge(max(0, until - start) // COPIED_ELEMENTS_PER_STEP)
@@ -56,7 +70,10 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
 
 @method("Array#", "at", "(index: Int) => A", partial=True)
 def at(rt: Runtime, this: Items, index: int) -> Any:
-    """Return the element at the zero-based `index`, or fail if it is out of bounds."""
+    """Return the element at the zero-based `index`, or fail if it is out of bounds.
+
+    ["a", "b", "c"].at(1) // => "b"
+    """
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
@@ -67,6 +84,8 @@ def aggregate(rt: Runtime, this: Items, seed: Any, combiner: Any) -> Any:
     """Combine the elements and `seed` into one value with an associative function.
 
     The elements are combined pairwise, not from left to right.
+
+    [1, 2, 3].aggregate(0, (a, b) => a + b) // => 6
     """
     return (
         seed if not this else call_value(rt, combiner, (combine_pairwise(rt, this, combiner), seed))
@@ -85,13 +104,19 @@ def combine_pairwise(rt: Runtime, items: Items, combiner: Any) -> Any:
 
 @method("Array#", "any", "(predicate: (A => Boolean | Null)) => Boolean")
 def any_(rt: Runtime, this: Items, predicate: Any) -> bool:
-    """Return whether the predicate is true for at least one element."""
+    """Return whether the predicate is true for at least one element.
+
+    [1, 2, 3].any(n => n > 2) // => true
+    """
     return any(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
 @method("Array#", "every", "(predicate: (A => Boolean | Null)) => Boolean")
 def every(rt: Runtime, this: Items, predicate: Any) -> bool:
-    """Return whether the predicate is true for all elements."""
+    """Return whether the predicate is true for all elements.
+
+    [1, 2, 3].every(n => n > 2) // => false
+    """
     return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
@@ -105,25 +130,37 @@ def _part(rt: Runtime, items: Items, start: int, until: int) -> Items:
 
 @method("Array#", "append", "(element: B) => Array<A | B>", partial=True)
 def append(rt: Runtime, this: Items, element: Any) -> Any:
-    """Return a new array with `element` added at the end."""
+    """Return a new array with `element` added at the end.
+
+    [1, 2].append(3) // => [1, 2, 3]
+    """
     return extended(rt, this, [element])
 
 
 @method("Array#", "prepend", "(element: B) => Array<A | B>")
 def prepend(rt: Runtime, this: Items, element: Any) -> Items:
-    """Return a new array with `element` added at the start."""
+    """Return a new array with `element` added at the start.
+
+    [2, 3].prepend(1) // => [1, 2, 3]
+    """
     return [element, *this]
 
 
 @method("Array#", "concat", "(other: Array<B>) => Array<A | B>", partial=True)
 def concat(rt: Runtime, this: Items, other: Items) -> Any:
-    """Return a new array with the elements of this array followed by those of `other`."""
+    """Return a new array with the elements of this array followed by those of `other`.
+
+    [1, 2].concat([3, 4]) // => [1, 2, 3, 4]
+    """
     return extended(rt, this, other)
 
 
 @method("Array#", "distinct", "() => Array<A>")
 def distinct_(rt: Runtime, this: Items) -> Items:
-    """Return the elements without duplicates, keeping the first occurrence of each."""
+    """Return the elements without duplicates, keeping the first occurrence of each.
+
+    [3, 1, 3, 2, 1].distinct() // => [3, 1, 2]
+    """
     found = DistinctValues()
     found.add(rt, this)
     return found.values
@@ -131,62 +168,92 @@ def distinct_(rt: Runtime, this: Items) -> Items:
 
 @method("Array#", "drop", "(amount: Int) => Array<A>", partial=True)
 def drop(rt: Runtime, this: Items, amount: int) -> Items:
-    """Return the array without its first `amount` elements."""
+    """Return the array without its first `amount` elements.
+
+    ["a", "b", "c"].drop(2) // => ["c"]
+    """
     return _part(rt, this, amount, len(this))
 
 
 @method("Array#", "take", "(limit: Int) => Array<A>", partial=True)
 def take(rt: Runtime, this: Items, limit: int) -> Items:
-    """Return the first `limit` elements."""
+    """Return the first `limit` elements.
+
+    ["a", "b", "c"].take(2) // => ["a", "b"]
+    """
     return _part(rt, this, 0, limit)
 
 
 @method("Array#", "entries", "() => Array<[Number, A]>")
 def entries(rt: Runtime, this: Items) -> Items:
-    """Return an `[index, element]` pair for each element."""
+    """Return an `[index, element]` pair for each element.
+
+    ["a", "b"].entries() // => [[0, "a"], [1, "b"]]
+    """
     rt.charge(len(this))
     return [[index, item] for index, item in enumerate(this)]
 
 
 @method("Array#", "filter", "(predicate: (A => Boolean | Null)) => Array<A>")
 def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
-    """Return the elements for which the predicate is true."""
+    """Return the elements for which the predicate is true.
+
+    [1, 2, 3, 4].filter(n => n % 2 == 0) // => [2, 4]
+    """
     return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
 @method("Array#", "where", "(predicate/pred: (A => Boolean | Null)) => Array<A>")
 def where(rt: Runtime, this: Items, predicate: Any) -> Items:
-    """Return the elements for which the predicate is true, like `filter()`."""
+    """Return the elements for which the predicate is true, like `filter()`.
+
+    [5, 12, 20].where(n => n > 10) // => [12, 20]
+    """
     return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
 @method("Array#", "first", "() => A | Null", partial=True)
 def first(rt: Runtime, this: Items) -> Any:
-    """Return the first element, or null if the array is empty."""
+    """Return the first element, or null if the array is empty.
+
+    ["a", "b", "c"].first() // => "a"
+    """
     return this[0] if this else None
 
 
 @method("Array#", "last", "() => A | Null", partial=True)
 def last(rt: Runtime, this: Items) -> Any:
-    """Return the last element, or null if the array is empty."""
+    """Return the last element, or null if the array is empty.
+
+    ["a", "b", "c"].last() // => "c"
+    """
     return this[-1] if this else None
 
 
 @method("Array#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def first_where(rt: Runtime, this: Items, predicate: Any) -> Any:
-    """Return the first element for which the predicate is true, or null."""
+    """Return the first element for which the predicate is true, or null.
+
+    [5, 12, 20].firstWhere(n => n > 10) // => 12
+    """
     return first(rt, where(rt, this, predicate))
 
 
 @method("Array#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def last_where(rt: Runtime, this: Items, predicate: Any) -> Any:
-    """Return the last element for which the predicate is true, or null."""
+    """Return the last element for which the predicate is true, or null.
+
+    [5, 12, 20].lastWhere(n => n < 15) // => 12
+    """
     return last(rt, where(rt, this, predicate))
 
 
 @method("Array#", "flatten", "() => Array<Any>")
 def flatten(rt: Runtime, this: Items) -> Items:
-    """Concatenate the elements, which must all be arrays, into one array."""
+    """Concatenate the elements, which must all be arrays, into one array.
+
+    [[1, 2], [3]].flatten() // => [1, 2, 3]
+    """
     return _flatten(rt, this)
 
 
@@ -203,13 +270,19 @@ def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
 
 @method("Array#", "flatMap", "(mapper: (A => Array<B>)) => Array<B>")
 def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
-    """Apply `mapper` to each element and concatenate the arrays that it returns."""
+    """Apply `mapper` to each element and concatenate the arrays that it returns.
+
+    ["a b", "c"].flatMap(text => text.split(" ")) // => ["a", "b", "c"]
+    """
     return _flatten(rt, (call_value(rt, mapper, (item,)) for item in this))
 
 
 @method("Array#", "fold", "(seed: B, reducer: (B, A) => B) => B")
 def fold(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
-    """Reduce the elements from first to last to one value, starting from `seed`."""
+    """Reduce the elements from first to last to one value, starting from `seed`.
+
+    ["a", "b", "c"].fold(">", (text, letter) => text + letter) // => ">abc"
+    """
     for item in this:
         seed = call_value(rt, reducer, (seed, item))
     return seed
@@ -217,13 +290,21 @@ def fold(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
 
 @method("Array#", "foldRight", "(seed: B, reducer: (B, A) => B) => B")
 def fold_right(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
-    """Reduce the elements from last to first to one value, starting from `seed`."""
+    """Reduce the elements from last to first to one value, starting from `seed`.
+
+    ["a", "b", "c"].foldRight(">", (text, letter) => text + letter) // => ">cba"
+    """
     return fold(rt, this[::-1], seed, reducer)
 
 
 @method("Array#", "forEach", "(callback/fn: (A => Any)) => Null")
 def for_each(rt: Runtime, this: Items, callback: Any) -> None:
-    """Call `callback` on each element for its side effects and return null."""
+    """Call `callback` on each element for its side effects and return null.
+
+    ["Homer", "Sappho"].forEach(name => Author.create({ name: name }))
+    Author.where(.name == "Sappho").count()
+    // => 1
+    """
     for item in _with_forecast(rt, this):
         call_value(rt, callback, (item,))
 
@@ -260,7 +341,11 @@ def _check_index(index: int | None, items: Items) -> None:
     "(element: A, start: Int) => Number | Null",
 )
 def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -> int | None:
-    """Return the index of the first occurrence of `element` at or after `start`, or null."""
+    """Return the index of the first occurrence of `element` at or after `start`, or null.
+
+    ["a", "b", "a"].indexOf("a") // => 0
+    ["a", "b", "a"].indexOf("a", 1) // => 2
+    """
     _check_index(start, this)
     for index in range(start or 0, len(this)):
         rt.charge(1)
@@ -276,7 +361,10 @@ def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -
     "(element: A, end: Int) => Number | Null",
 )
 def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None) -> int | None:
-    """Return the index of the last occurrence of `element` at or before `end`, or null."""
+    """Return the index of the last occurrence of `element` at or before `end`, or null.
+
+    ["a", "b", "a"].lastIndexOf("a") // => 2
+    """
     _check_index(end, this)
     for index in range(len(this) - 1 if end is None else end, -1, -1):
         rt.charge(1)
@@ -292,7 +380,10 @@ def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None
     "(predicate: A => Boolean | Null, start: Int) => Number | Null",
 )
 def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = None) -> int | None:
-    """Return the first index at or after `start` whose element satisfies the predicate, or null."""
+    """Return the first index at or after `start` whose element satisfies the predicate, or null.
+
+    [5, 12, 20].indexWhere(n => n > 10) // => 1
+    """
     _check_index(start, this)
     for index in range(start or 0, len(this)):
         if predicate_result(call_value(rt, predicate, (this[index],))):
@@ -309,7 +400,10 @@ def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = No
 def last_index_where(
     rt: Runtime, this: Items, predicate: Any, end: int | None = None
 ) -> int | None:
-    """Return the last index at or before `end` whose element satisfies the predicate, or null."""
+    """Return the last index at or before `end` whose element satisfies the predicate, or null.
+
+    [5, 12, 20].lastIndexWhere(n => n > 10) // => 2
+    """
     _check_index(end, this)
     for index in range(len(this) - 1 if end is None else end, -1, -1):
         if predicate_result(call_value(rt, predicate, (this[index],))):
@@ -319,25 +413,37 @@ def last_index_where(
 
 @method("Array#", "includes", "(element: A) => Boolean")
 def includes(rt: Runtime, this: Items, element: Any) -> bool:
-    """Return whether the array contains `element`."""
+    """Return whether the array contains `element`.
+
+    ["a", "b"].includes("b") // => true
+    """
     return index_of(rt, this, element) is not None
 
 
 @method("Array#", "isEmpty", "() => Boolean", partial=True)
 def is_empty(rt: Runtime, this: Items) -> bool:
-    """Return whether the array has no elements."""
+    """Return whether the array has no elements.
+
+    [1, 2].isEmpty() // => false
+    """
     return not this
 
 
 @method("Array#", "nonEmpty", "() => Boolean", partial=True)
 def non_empty(rt: Runtime, this: Items) -> bool:
-    """Return whether the array has at least one element."""
+    """Return whether the array has at least one element.
+
+    [1, 2].nonEmpty() // => true
+    """
     return bool(this)
 
 
 @method("Array#", "map", "(mapper: (A => B)) => Array<B>")
 def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
-    """Return the results of applying `mapper` to each element."""
+    """Return the results of applying `mapper` to each element.
+
+    [1, 2, 3].map(n => n * 10) // => [10, 20, 30]
+    """
     return [call_value(rt, mapper, (item,)) for item in _with_forecast(rt, this)]
 
 
@@ -367,25 +473,37 @@ def order(rt: Runtime, this: Items, *orderings: Any) -> Items:
     """Return the elements sorted by the given accessors, or by value if there are none.
 
     Wrap an accessor in `desc()` for descending order. The sort is stable.
+
+    [3, 1, 2].order() // => [1, 2, 3]
+    ["fig", "cherry", "pear"].order(desc(.length)) // => ["cherry", "pear", "fig"]
     """
     return ordered(rt, this, parse_orderings(rt, orderings), rt.explicit_at)
 
 
 @method("Array#", "reduce", "(reducer: (A, A) => A) => A | Null")
 def reduce(rt: Runtime, this: Items, reducer: Any) -> Any:
-    """Reduce the elements from first to last to one value, or return null if there are none."""
+    """Reduce the elements from first to last to one value, or return null if there are none.
+
+    ["a", "b", "c"].reduce((text, letter) => text + letter) // => "abc"
+    """
     return fold(rt, this[1:], this[0], reducer) if this else None
 
 
 @method("Array#", "reduceRight", "(reducer: (A, A) => A) => A | Null")
 def reduce_right(rt: Runtime, this: Items, reducer: Any) -> Any:
-    """Reduce the elements from last to first to one value, or return null if there are none."""
+    """Reduce the elements from last to first to one value, or return null if there are none.
+
+    ["a", "b", "c"].reduceRight((text, letter) => text + letter) // => "cba"
+    """
     return reduce(rt, this[::-1], reducer)
 
 
 @method("Array#", "reverse", "() => Array<A>")
 def reverse(rt: Runtime, this: Items) -> Items:
-    """Return the elements in reverse order."""
+    """Return the elements in reverse order.
+
+    [1, 2, 3].reverse() // => [3, 2, 1]
+    """
     return this[::-1]
 
 
@@ -397,17 +515,26 @@ def reverse(rt: Runtime, this: Items) -> Items:
     partial=True,
 )
 def slice_(rt: Runtime, this: Items, start: int, until: int | None = None) -> Items:
-    """Return the elements from index `from` up to but not including `until`, or to the end."""
+    """Return the elements from index `from` up to but not including `until`, or to the end.
+
+    ["a", "b", "c", "d"].slice(1, 3) // => ["b", "c"]
+    """
     return _part(rt, this, start, len(this) if until is None else until)
 
 
 @method("Array#", "toSet", "() => Set<A>", partial=True)
 def to_set(rt: Runtime, this: Items) -> ArraySet:
-    """Return a set with the same elements in the same order."""
+    """Return a set with the same elements in the same order.
+
+    [3, 1, 3].toSet() // => { data: [3, 1, 3] }
+    """
     return ArraySet(this)
 
 
 @method("Array#", "toString", "() => String")
 def to_string(rt: Runtime, this: Items) -> str:
-    """Return the array formatted as a string."""
+    """Return the array formatted as a string.
+
+    [1, 2, 3].toString() // => "[1, 2, 3]"
+    """
     return debug(rt, this)

@@ -156,37 +156,67 @@ def _check_covered(rt: Runtime, source: IndexSet, paths: list[tuple[str | int, .
 
 @method("Set#", "eventSource", "() => EventSource<A>", effect=READ)
 def event_source(rt: Runtime, this: SetValue) -> EventSource:
-    """Return an event source that reports changes to the set, for an event feed or stream."""
+    """Return an event source that reports changes to the set, for an event feed or stream.
+
+    let changes = Book.all().eventSource()
+    changes isa EventSource
+    // => true
+    """
     return _source_on_all_fields(rt, this, "eventSource")
 
 
 @method("Set#", "toStream", "() => EventSource<A>", effect=READ)
 def to_stream(rt: Runtime, this: SetValue) -> EventSource:
-    """Return an event source for the set; this is the older name of `eventSource()`."""
+    """Return an event source for the set; this is the older name of `eventSource()`.
+
+    let changes = Book.all().toStream()
+    changes isa EventSource
+    // => true
+    """
     return _source_on_all_fields(rt, this, "toStream")
 
 
 @method("Set#", "eventsOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
 def events_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
-    """Return an event source that reports changes to the given fields of the set's documents."""
+    """Return an event source that reports changes to the given fields of the set's documents.
+
+    let priceChanges = Book.all().eventsOn(.price)
+    priceChanges isa EventSource
+    // => true
+    """
     return _source_on_fields(rt, this, "eventsOn", fields)
 
 
 @method("Set#", "changesOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
 def changes_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
-    """Return an event source for the given fields; this is the older name of `eventsOn()`."""
+    """Return an event source for the given fields; this is the older name of `eventsOn()`.
+
+    let priceChanges = Book.all().changesOn(.price)
+    priceChanges isa EventSource
+    // => true
+    """
     return _source_on_fields(rt, this, "changesOn", fields)
 
 
 @method("EventSource#", "where", "(predicate/pred: (A => Boolean | Null)) => EventSource<A>")
 def where(rt: Runtime, this: EventSource, predicate: Any) -> EventSource:
-    """Return an event source with only the events whose document satisfies the predicate."""
+    """Return an event source with only the events whose document satisfies the predicate.
+
+    let bargains = Book.all().eventSource().where(.price < 10)
+    bargains isa EventSource
+    // => true
+    """
     source = this.source
     return EventSource(WhereSet(source, predicate, rt.explicit_at, source.size), this.fields)
 
 
 @method("EventSource#", "map", "(mapper: (A => B)) => EventSource<B>")
 def map_(rt: Runtime, this: EventSource, mapper: Any) -> EventSource:
-    """Return an event source that applies `mapper` to the document of each event."""
+    """Return an event source that applies `mapper` to the document of each event.
+
+    let titles = Book.all().eventSource().map(.title)
+    titles isa EventSource
+    // => true
+    """
     source = this.source
     return EventSource(MapSet(source, mapper, rt.explicit_at, source.size), this.fields)

@@ -32,19 +32,28 @@ _FORMAT_STEPS = 30
 
 @method("String#", "trim", "() => String", extension=True)
 def trim(rt: Runtime, this: str) -> str:
-    """Remove the whitespace at both ends: `" a ".trim()` is `"a"`."""
+    """Remove the whitespace at both ends.
+
+    " Emma ".trim() // => "Emma"
+    """
     return this.strip(_WHITESPACE)
 
 
 @method("String#", "trimStart", "() => String", extension=True)
 def trim_start(rt: Runtime, this: str) -> str:
-    """Remove the whitespace at the start: `" a ".trimStart()` is `"a "`."""
+    """Remove the whitespace at the start.
+
+    " Emma ".trimStart() // => "Emma "
+    """
     return this.lstrip(_WHITESPACE)
 
 
 @method("String#", "trimEnd", "() => String", extension=True)
 def trim_end(rt: Runtime, this: str) -> str:
-    """Remove the whitespace at the end: `" a ".trimEnd()` is `" a"`."""
+    """Remove the whitespace at the end.
+
+    " Emma ".trimEnd() // => " Emma"
+    """
     return this.rstrip(_WHITESPACE)
 
 
@@ -53,13 +62,19 @@ _PAD_SIGNATURES = ("(length: Int) => String", "(length: Int, padding: String) =>
 
 @method("String#", "padStart", *_PAD_SIGNATURES, extension=True)
 def pad_start(rt: Runtime, this: str, length: int, padding: str = " ") -> str:
-    """Prepend spaces or `padding` up to `length` characters: `"7".padStart(3, "0")` is `"007"`."""
+    """Prepend spaces or `padding` up to `length` characters.
+
+    "7".padStart(3, "0") // => "007"
+    """
     return checked_string(_repeated(rt, padding, length - len(this)) + this)
 
 
 @method("String#", "padEnd", *_PAD_SIGNATURES, extension=True)
 def pad_end(rt: Runtime, this: str, length: int, padding: str = " ") -> str:
-    """Append spaces or `padding` up to `length` characters: `"a".padEnd(3, ".")` is `"a.."`."""
+    """Append spaces or `padding` up to `length` characters.
+
+    "Emma".padEnd(7, ".") // => "Emma..."
+    """
     return checked_string(this + _repeated(rt, padding, length - len(this)))
 
 
@@ -72,7 +87,10 @@ def _repeated(rt: Runtime, padding: str, length: int) -> str:
 
 @method("Array#", "join", "() => String", "(separator: String) => String", extension=True)
 def join(rt: Runtime, this: list[Any], separator: str = ",") -> str:
-    """Join the elements as strings, with commas or `separator`: `[1, "a"].join("-")` is `"1-a"`."""
+    """Join the elements as strings, with commas or `separator`.
+
+    ["a", "b", "c"].join(", ") // => "a, b, c"
+    """
     parts, length = [], -len(separator)
     for item in this:
         parts.append(display(rt, item))
@@ -93,7 +111,7 @@ def join(rt: Runtime, this: list[Any], separator: str = ",") -> str:
 def format_time(rt: Runtime, this: Time, pattern: str, offset: str = "+00:00") -> str:
     """Fill in a [pattern](#time-patterns), in UTC or at an offset from it.
 
-    For example, `Time("2024-03-09T15:04:05Z").format("%H:%M", "+02:00")` is `"17:04"`.
+    Time("2024-03-09T15:04:05Z").format("%H:%M", "+02:00") // => "17:04"
     """
     found = _OFFSET.fullmatch(offset)
     if found is None:
@@ -117,7 +135,10 @@ def format_time(rt: Runtime, this: Time, pattern: str, offset: str = "+00:00") -
 
 @method("Date#", "format", "(pattern: String) => String", extension=True)
 def format_date(rt: Runtime, this: Date, pattern: str) -> str:
-    """Fill in a [pattern](#time-patterns): `Date("2024-03-09").format("%Y-%m")` is `"2024-03"`."""
+    """Fill in a [pattern](#time-patterns).
+
+    Date("2024-03-09").format("%-d %B %Y") // => "9 March 2024"
+    """
     return _filled(rt, pattern, _calendar(this.days))
 
 
@@ -163,7 +184,7 @@ def _filled(rt: Runtime, pattern: str, texts: dict[str, str]) -> str:
 def random_uuid(rt: Runtime, this: Any) -> str:
     """Return a random version 4 UUID as a string, because the drivers have no type for UUIDs.
 
-    An example is `Order.create({ number: UUID.random() })`.
+    UUID.random().split("-").map(.length) // => [8, 4, 4, 4, 12]
     """
     if rt.context.random_bytes is None:
         raise query_error("invalid_effect", "An indexed computed field cannot call `random`.")

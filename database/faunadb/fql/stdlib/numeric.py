@@ -30,49 +30,73 @@ from faunadb.model.values import INT_MAX, Long
 
 @getter("Math", "E", "Number")
 def e(rt: Runtime, this: Any) -> float:
-    """Return Euler's number, about 2.718."""
+    """Return Euler's number, about 2.718.
+
+    Math.E // => 2.718281828459045
+    """
     return math.e
 
 
 @getter("Math", "PI", "Number")
 def pi(rt: Runtime, this: Any) -> float:
-    """Return pi, about 3.14159."""
+    """Return pi, about 3.14159.
+
+    Math.PI // => 3.141592653589793
+    """
     return math.pi
 
 
 @getter("Math", "NaN", "Number")
 def nan(rt: Runtime, this: Any) -> float:
-    """Return the floating-point value NaN (not a number)."""
+    """Return the floating-point value NaN (not a number).
+
+    Math.NaN.toString() // => "NaN"
+    """
     return math.nan
 
 
 @getter("Math", "Infinity", "Number")
 def infinity(rt: Runtime, this: Any) -> float:
-    """Return positive infinity."""
+    """Return positive infinity.
+
+    Math.Infinity > 1e308 // => true
+    """
     return math.inf
 
 
 @method("Number#", "toString", "() => String")
 def number_to_string(rt: Runtime, this: Number) -> str:
-    """Return the number as a string."""
+    """Return the number as a string.
+
+    (1.5).toString() // => "1.5"
+    """
     return display(rt, this)
 
 
 @method("Boolean#", "toString", "() => String")
 def boolean_to_string(rt: Runtime, this: bool) -> str:
-    """Return "true" or "false"."""
+    """Return "true" or "false".
+
+    (1 < 2).toString() // => "true"
+    """
     return "true" if this else "false"
 
 
 @method("Null#", "toString", "() => String")
 def null_to_string(rt: Runtime, this: None) -> str:
-    """Return the string "null"."""
+    """Return the string "null".
+
+    null.toString() // => "null"
+    """
     return "null"
 
 
 @method("Math", "abs", "(x: Number) => Number")
 def abs_(rt: Runtime, this: Any, x: Number) -> Number:
-    """Return the absolute value of `x`."""
+    """Return the absolute value of `x`.
+
+    Math.abs(-3) // => 3
+    """
     return absolute(x)
 
 
@@ -95,61 +119,91 @@ def _sinh(x: float) -> float:
 
 @method("Math", "atan", "(x: Number) => Number")
 def atan(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the arctangent of `x` in radians."""
+    """Return the arctangent of `x` in radians.
+
+    Math.degrees(Math.atan(1)) // => 45.0
+    """
     return _ieee_call(math.atan, to_double(x))
 
 
 @method("Math", "cos", "(x: Number) => Number")
 def cos(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the cosine of an angle in radians."""
+    """Return the cosine of an angle in radians.
+
+    Math.cos(Math.PI) // => -1.0
+    """
     return _ieee_call(math.cos, to_double(x))
 
 
 @method("Math", "cosh", "(x: Number) => Number")
 def cosh(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the hyperbolic cosine of `x`."""
+    """Return the hyperbolic cosine of `x`.
+
+    Math.cosh(0) // => 1.0
+    """
     return _ieee_call(math.cosh, to_double(x))
 
 
 @method("Math", "exp", "(x: Number) => Number")
 def exp(rt: Runtime, this: Any, x: Number) -> float:
-    """Return e raised to the power `x`."""
+    """Return e raised to the power `x`.
+
+    Math.round(Math.exp(2), 2) // => 7.39
+    """
     return _ieee_call(math.exp, to_double(x))
 
 
 @method("Math", "sin", "(x: Number) => Number")
 def sin(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the sine of an angle in radians."""
+    """Return the sine of an angle in radians.
+
+    Math.sin(Math.PI / 2) // => 1.0
+    """
     return _ieee_call(math.sin, to_double(x))
 
 
 @method("Math", "sinh", "(x: Number) => Number")
 def sinh(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the hyperbolic sine of `x`."""
+    """Return the hyperbolic sine of `x`.
+
+    Math.round(Math.sinh(1), 3) // => 1.175
+    """
     return _ieee_call(_sinh, to_double(x))
 
 
 @method("Math", "tan", "(x: Number) => Number")
 def tan(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the tangent of an angle in radians."""
+    """Return the tangent of an angle in radians.
+
+    Math.round(Math.tan(Math.PI / 4), 3) // => 1.0
+    """
     return _ieee_call(math.tan, to_double(x))
 
 
 @method("Math", "tanh", "(x: Number) => Number")
 def tanh(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the hyperbolic tangent of `x`."""
+    """Return the hyperbolic tangent of `x`.
+
+    Math.round(Math.tanh(1), 3) // => 0.762
+    """
     return _ieee_call(math.tanh, to_double(x))
 
 
 @method("Math", "degrees", "(x: Number) => Number")
 def degrees(rt: Runtime, this: Any, x: Number) -> float:
-    """Convert an angle from radians to degrees."""
+    """Convert an angle from radians to degrees.
+
+    Math.degrees(Math.PI) // => 180.0
+    """
     return _ieee_call(math.degrees, to_double(x))
 
 
 @method("Math", "radians", "(x: Number) => Number")
 def radians(rt: Runtime, this: Any, x: Number) -> float:
-    """Convert an angle from degrees to radians."""
+    """Convert an angle from degrees to radians.
+
+    Math.radians(180) // => 3.141592653589793
+    """
     return _ieee_call(math.radians, to_double(x))
 
 
@@ -162,19 +216,28 @@ def _check_unit_range(x: Number) -> float:
 
 @method("Math", "acos", "(x: Number) => Number")
 def acos(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the arccosine in radians of `x`, which must be between -1 and 1."""
+    """Return the arccosine in radians of `x`, which must be between -1 and 1.
+
+    Math.acos(-1) // => 3.141592653589793
+    """
     return math.acos(_check_unit_range(x))
 
 
 @method("Math", "asin", "(x: Number) => Number")
 def asin(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the arcsine in radians of `x`, which must be between -1 and 1."""
+    """Return the arcsine in radians of `x`, which must be between -1 and 1.
+
+    Math.degrees(Math.asin(1)) // => 90.0
+    """
     return math.asin(_check_unit_range(x))
 
 
 @method("Math", "hypot", "(x: Number, y: Number) => Number")
 def hypot(rt: Runtime, this: Any, x: Number, y: Number) -> float:
-    """Return the square root of the sum of the squares of `x` and `y`."""
+    """Return the square root of the sum of the squares of `x` and `y`.
+
+    Math.hypot(3, 4) // => 5.0
+    """
     return math.hypot(to_double(x), to_double(y))
 
 
@@ -187,19 +250,28 @@ def _check_positive(x: Number) -> float:
 
 @method("Math", "log", "(x: Number) => Number")
 def log(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the natural logarithm of `x`, which must be positive."""
+    """Return the natural logarithm of `x`, which must be positive.
+
+    Math.log(Math.E) // => 1.0
+    """
     return math.log(_check_positive(x))
 
 
 @method("Math", "log10", "(x: Number) => Number")
 def log10(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the base-10 logarithm of `x`, which must be positive."""
+    """Return the base-10 logarithm of `x`, which must be positive.
+
+    Math.log10(1000) // => 3.0
+    """
     return math.log10(_check_positive(x))
 
 
 @method("Math", "sqrt", "(x: Number) => Number")
 def sqrt(rt: Runtime, this: Any, x: Number) -> float:
-    """Return the square root of `x`, which must not be negative."""
+    """Return the square root of `x`, which must not be negative.
+
+    Math.sqrt(81) // => 9.0
+    """
     value = to_double(x)
     if value < 0.0 or (value == 0.0 and math.copysign(1.0, value) < 0):
         raise invalid_argument("x", "x must be nonnegative")
@@ -208,19 +280,28 @@ def sqrt(rt: Runtime, this: Any, x: Number) -> float:
 
 @method("Math", "pow", "(x: Number, power: Number) => Number")
 def pow_(rt: Runtime, this: Any, x: Number, power: Number) -> float:
-    """Return `x` raised to `power`, as a Double."""
+    """Return `x` raised to `power`, as a Double.
+
+    Math.pow(2, 10) // => 1024.0
+    """
     return float_power(to_double(x), to_double(power))
 
 
 @method("Math", "ceil", "(x: Number) => Number")
 def ceil(rt: Runtime, this: Any, x: Number) -> Number:
-    """Round `x` up to an integral value."""
+    """Round `x` up to an integral value.
+
+    Math.ceil(2.1) // => 3.0
+    """
     return _to_integral(x, math.ceil)
 
 
 @method("Math", "floor", "(x: Number) => Number")
 def floor(rt: Runtime, this: Any, x: Number) -> Number:
-    """Round `x` down to an integral value."""
+    """Round `x` down to an integral value.
+
+    Math.floor(2.9) // => 2.0
+    """
     return _to_integral(x, math.floor)
 
 
@@ -235,13 +316,18 @@ def round_(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
     """Round `x` to `precision` decimal places.
 
     Negative numbers are biased toward zero: `Math.round(-2.7, 0)` is -2.0.
+
+    Math.round(2.746, 2) // => 2.75
     """
     return _round_to_precision(x, precision, 0.5)
 
 
 @method("Math", "trunc", "(x: Number, precision: Int) => Number")
 def trunc(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
-    """Truncate `x` toward zero to `precision` decimal places."""
+    """Truncate `x` toward zero to `precision` decimal places.
+
+    Math.trunc(2.746, 2) // => 2.74
+    """
     return _round_to_precision(x, precision, 0.0)
 
 
@@ -266,7 +352,10 @@ def _round_fraction(x: float, scale: float, bias: float) -> float:
 
 @method("Math", "sign", "(x: Number) => Number")
 def sign(rt: Runtime, this: Any, x: Number) -> int:
-    """Return -1 if `x` is negative, 0 if it is zero and 1 if it is positive."""
+    """Return -1 if `x` is negative, 0 if it is zero and 1 if it is positive.
+
+    Math.sign(-12) // => -1
+    """
     if type(x) is float:
         if math.isnan(x):
             return 1
@@ -276,13 +365,19 @@ def sign(rt: Runtime, this: Any, x: Number) -> int:
 
 @method("Math", "max", "(x: Number, y: Number) => Number")
 def max_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
-    """Return the greater of `x` and `y`."""
+    """Return the greater of `x` and `y`.
+
+    Math.max(3, 7) // => 7
+    """
     return y if compare(rt, x, y) == -1 else x
 
 
 @method("Math", "min", "(x: Number, y: Number) => Number")
 def min_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
-    """Return the lesser of `x` and `y`."""
+    """Return the lesser of `x` and `y`.
+
+    Math.min(3, 7) // => 3
+    """
     return y if compare(rt, x, y) == 1 else x
 
 
@@ -308,7 +403,10 @@ def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
 
 @method("Math", "sum", "(numbers: Array<Number>) => Number", "(numbers: Set<Number>) => Number")
 def sum_(rt: Runtime, this: Any, numbers: Any) -> Number:
-    """Return the sum of an array or set of numbers."""
+    """Return the sum of an array or set of numbers.
+
+    Math.sum([1, 2, 6]) // => 9
+    """
     return _total(rt, numbers)[0]
 
 
@@ -318,6 +416,8 @@ def mean(rt: Runtime, this: Any, numbers: Any) -> Number:
 
     The mean of a set of integers is truncated to an integer. An empty array gives NaN, and an empty
     set is an error.
+
+    Math.mean([1, 2, 6]) // => 3.0
     """
     total, count, all_integers = _total(rt, numbers)
     if isinstance(numbers, SetValue):

@@ -55,19 +55,28 @@ def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
 
 @method("Object", "keys", "(object: Object) => Array<String>", effect=READ)
 def keys(rt: Runtime, this: Any, value: Any) -> list[str]:
-    """Return the field names of an object or document."""
+    """Return the field names of an object or document.
+
+    Object.keys({ a: 1, b: 2 }) // => ["a", "b"]
+    """
     return list(_object_fields(rt, value))
 
 
 @method("Object", "values", "(object: Object) => Array<A>", effect=READ)
 def values(rt: Runtime, this: Any, value: Any) -> list[Any]:
-    """Return the field values of an object or document."""
+    """Return the field values of an object or document.
+
+    Object.values({ a: 1, b: 2 }) // => [1, 2]
+    """
     return list(_object_fields(rt, value).values())
 
 
 @method("Object", "entries", "(object: Object) => Array<[String, A]>", effect=READ)
 def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
-    """Return a `[name, value]` pair for each field of an object or document."""
+    """Return a `[name, value]` pair for each field of an object or document.
+
+    Object.entries({ a: 1, b: 2 }) // => [["a", 1], ["b", 2]]
+    """
     fields = _object_fields(rt, value)
     rt.charge(len(fields))
     return [[key, item] for key, item in fields.items()]
@@ -75,7 +84,10 @@ def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
 
 @method("Object", "fromEntries", "(entries: Array<[String, A]>) => { *: A }")
 def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
-    """Build an object from an array of `[name, value]` pairs."""
+    """Build an object from an array of `[name, value]` pairs.
+
+    Object.fromEntries([["a", 1], ["b", 2]]) // => { a: 1, b: 2 }
+    """
     fields: Fields = {}
     for index, pair in enumerate(pairs):
         rt.charge(1)
@@ -102,7 +114,10 @@ def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
 
 @method("Object", "assign", "(destination: Object, source: Object) => { *: Any }", effect=READ)
 def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Any:
-    """Return a new object with the fields of both arguments, preferring those of `source`."""
+    """Return a new object with the fields of both arguments, preferring those of `source`.
+
+    Object.assign({ size: "M", count: 1 }, { count: 2 }) // => { size: "M", count: 2 }
+    """
     if type(destination) is not dict:
         destination = _object_fields(rt, destination, "destination")
     return extended(rt, destination, _object_fields(rt, source, "source"))
@@ -124,20 +139,29 @@ def _follow_path(rt: Runtime, value: Any, path: list[Any]) -> Any:
 
 @method("Object", "select", "(object: Struct, path: Array<String>) => Any")
 def select(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> Any:
-    """Return the value at a path of field names in nested objects, or null if it is absent."""
+    """Return the value at a path of field names in nested objects, or null if it is absent.
+
+    Object.select({ address: { city: "Bath" } }, ["address", "city"]) // => "Bath"
+    """
     found = _follow_path(rt, value, path)
     return None if found is _ABSENT else found
 
 
 @method("Object", "hasPath", "(object: Struct, path: Array<String>) => Boolean")
 def has_path(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> bool:
-    """Return whether a path of field names exists in nested objects."""
+    """Return whether a path of field names exists in nested objects.
+
+    Object.hasPath({ address: { city: "Bath" } }, ["address", "street"]) // => false
+    """
     return _follow_path(rt, value, path) is not _ABSENT
 
 
 @method("Object", "toString", "(object: Any) => String")
 def to_string(rt: Runtime, this: Any, value: Any) -> str:
-    """Return any value formatted as a string."""
+    """Return any value formatted as a string.
+
+    Object.toString({ a: [1, 2] }) // => "{ a: [1, 2] }"
+    """
     return display(rt, value)
 
 
@@ -146,7 +170,10 @@ def to_string(rt: Runtime, this: Any, value: Any) -> str:
 
 @method("ID", "()", "(id: String) => ID", "(id: Number) => ID")
 def make_id(rt: Runtime, this: Any, value: Any) -> Id:
-    """Convert an integer or a decimal string to a document ID."""
+    """Convert an integer or a decimal string to a document ID.
+
+    ID(42) // => "42"
+    """
     found = coerce_id(value)
     if found is MISMATCH:
         raise QueryError("invalid_id", f"`{debug(rt, value)}` is not a valid ID.")
@@ -156,7 +183,11 @@ def make_id(rt: Runtime, this: Any, value: Any) -> Id:
 @method("Bytes", "()", "(encoded: String) => Bytes")
 @method("Bytes", "fromBase64", "(encoded: String) => Bytes")
 def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
-    """Decode a Base64 string into Bytes."""
+    """Decode a Base64 string into Bytes.
+
+    Bytes("SGk=") // => Bytes("SGk=")
+    Bytes.fromBase64("SGk=") // => Bytes("SGk=")
+    """
     try:
         return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
     except (binascii.Error, ValueError):
@@ -165,31 +196,48 @@ def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
 
 @method("Bytes#", "toBase64", "() => String")
 def to_base64(rt: Runtime, this: bytes) -> str:
-    """Return the bytes encoded as a Base64 string."""
+    """Return the bytes encoded as a Base64 string.
+
+    Bytes("SGk=").toBase64() // => "SGk="
+    """
     return base64.b64encode(this).decode()
 
 
 @method("ID#", "toString", "() => String")
 def id_to_string(rt: Runtime, this: Id) -> str:
-    """Return the ID as a decimal string."""
+    """Return the ID as a decimal string.
+
+    ID(42).toString() // => "42"
+    """
     return display(rt, this)
 
 
 @method("UUID#", "toString", "() => String")
 def uuid_to_string(rt: Runtime, this: Any) -> str:
-    """Return the UUID in its hyphenated hexadecimal form."""
+    """Return the UUID in its hyphenated hexadecimal form.
+
+    Author.byId("3")!.uuid.toString() // => "7d444840-9dc0-41d1-b245-5ffdce74fad2"
+    """
     return display(rt, this)
 
 
 @method("Bytes#", "toString", "() => String")
 def bytes_to_string(rt: Runtime, this: bytes) -> str:
-    """Return the bytes encoded as a Base64 string, like `toBase64()`."""
+    """Return the bytes encoded as a Base64 string, like `toBase64()`.
+
+    Bytes("SGk=").toString() // => "SGk="
+    """
     return to_base64(rt, this)
 
 
 @method("SetCursor#", "toString", "() => String")
 def cursor_to_string(rt: Runtime, this: Any) -> str:
-    """Return the cursor as a string that `Set.paginate()` accepts."""
+    """Return the cursor as a string that `Set.paginate()` accepts.
+
+    let cursor = Book.all().map(.title).paginate(2).after!
+    Set.paginate(cursor.toString())
+    // => { data: ["Ulysses"] }
+    """
     return display(rt, this)
 
 
@@ -197,13 +245,21 @@ def cursor_to_string(rt: Runtime, this: Any) -> str:
 @method("Collection#", "toString", "() => String")
 @method("EventSource#", "toString", "() => String")
 def debug_string(rt: Runtime, this: Any) -> str:
-    """Return a short description of the value, such as the name of a collection."""
+    """Return a short description of the value, such as the name of a collection.
+
+    Book.toString() // => "Book"
+    withTax.toString() // => "[function withTax()]"
+    Book.all().eventSource().toString() // => "[event source]"
+    """
     return debug(rt, this)
 
 
 @getter("Function#", "definition", "FunctionDef | Null")
 def function_definition(rt: Runtime, this: Any) -> Any:
-    """Return the definition document of a user-defined function, or null for other functions."""
+    """Return the definition document of a user-defined function, or null for other functions.
+
+    withTax.definition?.name // => "withTax"
+    """
     definition = getattr(this, "definition", None)
     if definition is None:
         return None
@@ -215,7 +271,10 @@ def function_definition(rt: Runtime, this: Any) -> Any:
 
 @method("", "abort", "(return: Any) => Never")
 def abort(rt: Runtime, this: Any, value: Any) -> Any:
-    """Stop the query, discard its writes and return the given value in an `abort` error."""
+    """Stop the query, discard its writes and return the given value in an `abort` error.
+
+    if (Book.byId("1")!.price > 5) abort("Too expensive") // error abort: "Too expensive"
+    """
     if rt.in_predicate:
         value = None  # The error only denies access, and reading a document would recurse.
     # Like a function's result, the value is read with the privileges of the query's caller.
@@ -224,14 +283,24 @@ def abort(rt: Runtime, this: Any, value: Any) -> Any:
 
 @method("", "dbg", "(value: A) => A")
 def dbg(rt: Runtime, this: Any, value: Any) -> Any:
-    """Add `value` and its source location to the query summary, and return `value`."""
+    """Add `value` and its source location to the query summary, and return `value`.
+
+    dbg(2 + 3) * 10
+    // => 50
+    // summary: info: 5
+    """
     _append_log(rt, checked_string(debug(rt, value)), long=True)
     return value
 
 
 @method("", "log", "(args: ...Any) => Null")
 def log(rt: Runtime, this: Any, *args: Any) -> None:
-    """Add a line with the arguments, separated by spaces, to the query summary."""
+    """Add a line with the arguments, separated by spaces, to the query summary.
+
+    log("Books:", Book.all().count())
+    // => null
+    // summary: info at *query*:1: Books: 3
+    """
     _append_log(rt, joined(rt, " ", [display(rt, value) for value in args]), long=False)
 
 
@@ -250,24 +319,43 @@ def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
 
 @method("", "newId", "() => ID", effect=OBSERVATION)
 def new_id(rt: Runtime, this: Any) -> Id:
-    """Generate a new unique ID."""
+    """Generate a new unique ID.
+
+    newId() == newId() // => false
+    """
     return Id(rt.view.new_id())
 
 
 @method("", "asc", "(accessor: (A => Any)) => { asc: A => Any }")
 def asc(rt: Runtime, this: Any, accessor: Any) -> Fields:
-    """Mark an accessor as ascending for `order()`."""
+    """Mark an accessor as ascending for `order()`.
+
+    Book.all().order(asc(.price)).map(.price) // => { data: [6, 9, 15] }
+    """
     return {"asc": accessor}
 
 
 @method("", "desc", "(accessor: (A => Any)) => { desc: A => Any }")
 def desc(rt: Runtime, this: Any, accessor: Any) -> Fields:
-    """Mark an accessor as descending for `order()`."""
+    """Mark an accessor as descending for `order()`.
+
+    Book.all().order(desc(.price)).map(.price) // => { data: [15, 9, 6] }
+    """
     return {"desc": accessor}
 
 
 def _module_string(rt: Runtime, this: Module) -> str:
-    """Return the name of the system collection."""
+    """Return the name of the system collection.
+
+    Collection.toString() // => "Collection"
+    Function.toString() // => "Function"
+    Role.toString() // => "Role"
+    Database.toString() // => "Database"
+    AccessProvider.toString() // => "AccessProvider"
+    Key.toString() // => "Key"
+    Token.toString() // => "Token"
+    Credential.toString() // => "Credential"
+    """
     return this.name
 
 

@@ -74,7 +74,10 @@ def _charge_next_search(rt: Runtime, text: str) -> None:
 
 @method("String#", "includesRegex", "(regex: String) => Boolean")
 def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
-    """Return whether the regular expression matches anywhere in the string."""
+    """Return whether the regular expression matches anywhere in the string.
+
+    "Room 101".includesRegex("[0-9]+") // => true
+    """
     _charge_search(rt, this)
     return compile_pattern(regex).search(this) is not None
 
@@ -86,7 +89,10 @@ def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
     "(regex: String, start: Int) => Number | Null",
 )
 def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None) -> int | None:
-    """Return the index of the first match at or after `start`, or null."""
+    """Return the index of the first match at or after `start`, or null.
+
+    "Room 101".indexOfRegex("[0-9]") // => 5
+    """
     _charge_search(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
@@ -96,14 +102,20 @@ def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None)
 
 @method("String#", "matches", "(regex: String) => Array<String>")
 def matches(rt: Runtime, this: str, regex: str) -> list[str]:
-    """Return all substrings that match the regular expression."""
+    """Return all substrings that match the regular expression.
+
+    "3 of 12".matches("[0-9]+") // => ["3", "12"]
+    """
     _charge_search(rt, this)
     return [found[0] for found in _find_all(compile_pattern(regex), this)]
 
 
 @method("String#", "matchIndexes", "(regex: String) => Array<[Number, String]>")
 def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
-    """Return an `[index, substring]` pair for each match of the regular expression."""
+    """Return an `[index, substring]` pair for each match of the regular expression.
+
+    "3 of 12".matchIndexes("[0-9]+") // => [[0, "3"], [5, "12"]]
+    """
     _charge_search(rt, this)
     return [[found.start(), found[0]] for found in _find_all(compile_pattern(regex), this)]
 
@@ -115,7 +127,10 @@ def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
     "(regex: String, replacement: String, amount: Int) => String",
 )
 def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: int = 1) -> str:
-    """Replace the first match, or the first `amount` matches, with a literal string."""
+    """Replace the first match, or the first `amount` matches, with a literal string.
+
+    "3 of 12".replaceRegex("[0-9]+", "N") // => "N of 12"
+    """
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
     return _replace(rt, this, regex, replacement, amount)
@@ -123,7 +138,10 @@ def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: 
 
 @method("String#", "replaceAllRegex", "(pattern: String, replacement: String) => String")
 def replace_all_regex(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
-    """Replace every match of the regular expression with a literal string."""
+    """Replace every match of the regular expression with a literal string.
+
+    "3 of 12".replaceAllRegex("[0-9]+", "N") // => "N of N"
+    """
     return _replace(rt, this, pattern, replacement, None)
 
 
@@ -161,7 +179,10 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
 
 @method("String#", "splitRegex", "(regex: String) => Array<String>")
 def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
-    """Split the string at each match of the regular expression."""
+    """Split the string at each match of the regular expression.
+
+    "a, b;c".splitRegex("[,;] *") // => ["a", "b", "c"]
+    """
     _charge_search(rt, this)
     pattern = compile_pattern(regex)
     parts: list[str] = []

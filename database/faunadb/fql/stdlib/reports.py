@@ -26,8 +26,12 @@ def group_by(
 ) -> SetValue:
     """Return an object with `key` and `count` for each distinct key, sorted by key.
 
-    Each field of `aggregates` adds a field, as in `Order.all().groupBy(.status, { total:
-    Set.sum(.price) })`. The set can have any size, and the result up to 100,000 groups.
+    Each field of `aggregates` adds a field. The set can have any size, and the result up to 100,000
+    groups.
+
+    Book.all().groupBy(.genre)
+    // => { data: [{ key: "novel", count: 2 }, { key: "play", count: 1 }] }
+    Book.all().groupBy(.genre, { total: Set.sum(.price) }).map(.total) // => { data: [24, 6] }
     """
     parsed = tuple(_parse_aggregate(rt, *field) for field in (aggregates or {}).items())
     return GroupSet(this, key, parsed, rt.explicit_at, this.size)
@@ -62,7 +66,9 @@ def _aggregate(rt: Runtime, kind: str, source: SetValue, selector: Any) -> Any:
 def sum_(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
     """Return the sum of the elements, or of the numbers that `selector` returns for them.
 
-    Null is ignored, and the sum of no numbers is 0. An example is `Order.all().sum(.price)`.
+    Null is ignored, and the sum of no numbers is 0.
+
+    Book.all().sum(.price) // => 30
     """
     return _aggregate(rt, "sum", this, selector)
 
@@ -74,8 +80,9 @@ def sum_(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
 def average(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
     """Return the mean of the elements, or of the numbers that `selector` returns, as a Double.
 
-    Null is ignored, and the mean of no numbers is null. An example is
-    `Order.all().average(.price)`.
+    Null is ignored, and the mean of no numbers is null.
+
+    Book.all().average(.price) // => 10.0
     """
     return _aggregate(rt, "average", this, selector)
 
@@ -86,8 +93,9 @@ def average(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
 def min_(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
     """Return the least element, or the least value that `selector` returns, or null if none.
 
-    Values are compared as in `order()`, and null is ignored. An example is
-    `Order.all().min(.created)`.
+    Values are compared as in `order()`, and null is ignored.
+
+    Book.all().min(.price) // => 6
     """
     return _aggregate(rt, "min", this, selector)
 
@@ -98,24 +106,59 @@ def min_(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
 def max_(rt: Runtime, this: SetValue, selector: Any = None) -> Any:
     """Return the greatest element, or the greatest value that `selector` returns, or null if none.
 
-    Values are compared as in `order()`, and null is ignored. An example is
-    `Order.all().max(.created)`.
+    Values are compared as in `order()`, and null is ignored.
+
+    Book.all().max(.price) // => 15
     """
     return _aggregate(rt, "max", this, selector)
 
 
-def _declare_group_aggregate(kind: str, summary: str) -> None:
+def _declare_group_aggregate(kind: str, doc: str) -> None:
     def describe(rt: Runtime, this: Any, selector: Any) -> dict[str, Any]:
         return {kind: selector}
 
-    example = f"Order.all().groupBy(.status, {{ result: Set.{kind}(.price) }})"
-    describe.__doc__ = f"Describe a field of `groupBy()`: {summary}. An example is `{example}`."
+    describe.__doc__ = f"Describe a field of `groupBy()`: {doc}"
     signature = f"(selector: (A => Any)) => {{ {kind}: A => Any }}"
     method("Set", kind, signature, extension=True)(describe)
 
 
-_declare_group_aggregate("count", "how often `selector` returns neither null nor false")
-_declare_group_aggregate("sum", "the sum of the numbers that `selector` returns")
-_declare_group_aggregate("average", "the mean of the numbers that `selector` returns")
-_declare_group_aggregate("min", "the least value that `selector` returns")
-_declare_group_aggregate("max", "the greatest value that `selector` returns")
+_declare_group_aggregate(
+    "count",
+    """how often `selector` returns neither null nor false.
+
+    Book.all().groupBy(.genre, { cheap: Set.count(.price < 10) }).first()
+    // => { key: "novel", count: 2, cheap: 1 }
+    """,
+)
+_declare_group_aggregate(
+    "sum",
+    """the sum of the numbers that `selector` returns.
+
+    Book.all().groupBy(.genre, { total: Set.sum(.price) }).first()
+    // => { key: "novel", count: 2, total: 24 }
+    """,
+)
+_declare_group_aggregate(
+    "average",
+    """the mean of the numbers that `selector` returns.
+
+    Book.all().groupBy(.genre, { mean: Set.average(.price) }).first()
+    // => { key: "novel", count: 2, mean: 12.0 }
+    """,
+)
+_declare_group_aggregate(
+    "min",
+    """the least value that `selector` returns.
+
+    Book.all().groupBy(.genre, { lowest: Set.min(.price) }).first()
+    // => { key: "novel", count: 2, lowest: 9 }
+    """,
+)
+_declare_group_aggregate(
+    "max",
+    """the greatest value that `selector` returns.
+
+    Book.all().groupBy(.genre, { highest: Set.max(.price) }).first()
+    // => { key: "novel", count: 2, highest: 15 }
+    """,
+)

@@ -53,7 +53,22 @@ from faunadb.model.values import Ref, Time, replace_surrogates
 
 
 def _create(rt: Runtime, this: Module, data: dict[str, Any]) -> Doc:
-    """Create a document in this system collection from `data` and return it."""
+    """Create a document in this system collection from `data` and return it.
+
+    Collection.create({ name: "Review" }).name // => "Review"
+    Function.create({ name: "double", body: "x => x * 2" }).body // => "x => x * 2"
+    let privileges = [{ resource: "Book", actions: { read: true } }]
+    Role.create({ name: "reader", privileges: privileges }).name
+    // => "reader"
+    Database.create({ name: "test", typechecked: true }).name // => "test"
+    let url = "https://id.example.org/"
+    AccessProvider.create({ name: "staff", issuer: url, jwks_uri: url + "keys" }).name
+    // => "staff"
+    Key.create({ role: "server-readonly" }).role // => "server-readonly"
+    Token.create({ document: Author.byId("2") }).document.name // => "James Joyce"
+    Credential.create({ document: Author.byId("2"), password: "dublin" }).verify("dublin")
+    // => true
+    """
     return system_collections.create(rt, SYSTEM_BY_NAME[this.name], data)
 
 
@@ -62,6 +77,12 @@ def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
 
     The name is resolved once. The reference follows a later rename, and a reference to a missing
     definition stays missing.
+
+    Collection.byName("Review").exists() // => false
+    Function.byName("withTax")?.signature // => "(price: Number) => Number"
+    Role.byName("writer")?.membership // => [{ resource: "Author" }]
+    Database.byName("staging").exists() // => true
+    AccessProvider.byName("sso")?.issuer // => "https://login.example.com/"
     """
     name = replace_surrogates(name)
     doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.explicit_at, name=name, author=rt.context)
@@ -71,23 +92,61 @@ def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
 
 
 def _by_id(rt: Runtime, this: Module, doc_id: int) -> Doc:
-    """Return a reference to the document with this ID, which may not exist."""
+    """Return a reference to the document with this ID, which may not exist.
+
+    Key.byId("1")?.role // => "server"
+    Key("1")?.role // => "server"
+    Token.byId("1")?.document?.name // => "Jane Austen"
+    Token("2").exists() // => false
+    Credential.byId("1")?.document?.name // => "Jane Austen"
+    Credential("2").exists() // => false
+    """
     return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.explicit_at, author=rt.context)
 
 
 def _all(rt: Runtime, this: Module, *bounds: Any) -> SetValue:
-    """Return the set of all documents in this system collection, optionally within a range."""
+    """Return the set of all documents in this system collection, optionally within a range.
+
+    Collection.all().map(.name) // => { data: ["Author", "Book"] }
+    Function.all().map(.name) // => { data: ["withTax"] }
+    Role.all().map(.name) // => { data: ["writer"] }
+    Database.all().map(.name) // => { data: ["staging"] }
+    AccessProvider.all().map(.name) // => { data: ["sso"] }
+    Key.all().map(.role) // => { data: ["server"] }
+    Token.all().map(.document.name) // => { data: ["Jane Austen"] }
+    Credential.all().map(.document.name) // => { data: ["Jane Austen"] }
+    """
     return all_documents(rt, SYSTEM_BY_NAME[this.name], *bounds)
 
 
 def _where(rt: Runtime, this: Module, predicate: Any) -> SetValue:
-    """Return the set of documents in this system collection for which the predicate is true."""
+    """Return the set of documents in this system collection for which the predicate is true.
+
+    Collection.where(.name.startsWith("B")).map(.name) // => { data: ["Book"] }
+    Function.where(.body.includes("price")).map(.name) // => { data: ["withTax"] }
+    Role.where(.membership != null).map(.name) // => { data: ["writer"] }
+    Database.where(.name != "production").map(.name) // => { data: ["staging"] }
+    AccessProvider.where(.issuer.includes("example.com")).map(.name) // => { data: ["sso"] }
+    Key.where(.role == "admin").count() // => 0
+    Token.where(.ttl == null).count() // => 1
+    Credential.where(.document.name == "Jane Austen").count() // => 1
+    """
     source = _all(rt, this)
     return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
 def _first_where(rt: Runtime, this: Module, predicate: Any) -> Any:
-    """Return the first document for which the predicate is true, or null."""
+    """Return the first document for which the predicate is true, or null.
+
+    Collection.firstWhere(.name.startsWith("B"))?.name // => "Book"
+    Function.firstWhere(.body.includes("price"))?.name // => "withTax"
+    Role.firstWhere(.membership != null)?.name // => "writer"
+    Database.firstWhere(.name == "production") // => null
+    AccessProvider.firstWhere(.issuer.includes("example.com"))?.name // => "sso"
+    Key.firstWhere(.data?.name == "backend")?.role // => "server"
+    Token.firstWhere(.data?.name == "laptop")?.document?.name // => "Jane Austen"
+    Credential.firstWhere(.document.name == "James Joyce") // => null
+    """
     for item in iterate(rt, _all(rt, this)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -110,12 +169,23 @@ for _name, _number in SYSTEM_BY_NAME.items():
         method(_name, "byId", "(id: ID) => Ref<$doc>", effect=READ)(_by_id)
         method(_name, "()", "(id: ID) => Ref<$doc>")(_by_id)
 
-declare("Definition#", "name", "String", "Return the name of the definition.")
+declare(
+    "Definition#",
+    "name",
+    "String",
+    """Return the name of the definition.
+
+    Book.definition.name // => "Book"
+    """,
+)
 
 
 @method("Collection", "()", "(collection: String) => Any")
 def collection(rt: Runtime, this: Module, name: str) -> Any:
-    """Return the user collection with the given name or alias."""
+    """Return the user collection with the given name or alias.
+
+    Collection("Book").all().count() // => 3
+    """
     found = rt.schema.names.get(name)
     value = None if found is None else global_value(rt, name)
     if isinstance(value, Collection):
@@ -133,7 +203,10 @@ def collection(rt: Runtime, this: Module, name: str) -> Any:
 
 @method("Function", "()", "(function: String) => Any")
 def function(rt: Runtime, this: Module, name: str) -> Any:
-    """Return the user-defined function with the given name or alias."""
+    """Return the user-defined function with the given name or alias.
+
+    Function("withTax")(8) // => 10.0
+    """
     for definition in rt.schema.functions.values():
         if name in (definition.name, definition.alias):
             return UserFunction(definition, name, rt.context)
@@ -151,7 +224,10 @@ def deleted(rt: Runtime, this: Module) -> Module:
 
 @method("FQL.Schema", "defForIdentifier", "(ident: String) => Any", effect=READ)
 def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
-    """Return the definition of the collection or function with this name or alias, or null."""
+    """Return the definition of the collection or function with this name or alias, or null.
+
+    FQL.Schema.defForIdentifier("withTax") { coll, name } // => { coll: Function, name: "withTax" }
+    """
     for coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION):
         for document in rt.view.scan(coll):
             rt.charge(1)
@@ -163,23 +239,65 @@ def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
 # ---------------------------------------------------------------- tokens and credentials
 
 
-declare("Key#", "role", "String", "Return the role that the key grants.")
+declare(
+    "Key#",
+    "role",
+    "String",
+    """Return the role that the key grants.
+
+    Key.byId("1")!.role // => "server"
+    """,
+)
 declare(
     "Key#",
     "database",
     "String | Null",
-    "Return the child database of the key, or null for this database.",
+    """Return the child database of the key, or null for this database.
+
+    Key.create({ role: "admin", database: "staging" }).database // => "staging"
+    """,
 )
-declare("Token#", "document", "Any", "Return the identity document of the token.")
+declare(
+    "Token#",
+    "document",
+    "Any",
+    """Return the identity document of the token.
+
+    Token.byId("1")!.document.name // => "Jane Austen"
+    """,
+)
 for _name in ("Key#", "Token#"):
     declare(
         _name,
         "secret",
         "String | Null",
-        "Return the secret, which is available only in the query that creates it.",
+        """Return the secret, which is available only in the query that creates it.
+
+        Key.create({ role: "server" }).secret != null // => true
+        Token.byId("1")!.secret // => null
+        """,
     )
-    declare(_name, "ttl", "Time | Null", "Return the expiry time, or null if there is none.")
-    declare(_name, "data", "{ *: Any } | Null", "Return the user-defined metadata, or null.")
+    declare(
+        _name,
+        "ttl",
+        "Time | Null",
+        """Return the expiry time, or null if there is none.
+
+        Key.create({ role: "server", ttl: Time("2999-01-01T00:00:00Z") }).ttl
+        // => Time("2999-01-01T00:00:00Z")
+        Token.byId("1")!.ttl // => null
+        """,
+    )
+    declare(
+        _name,
+        "data",
+        "{ *: Any } | Null",
+        """Return the user-defined metadata, or null.
+
+        Key.byId("1")!.data // => { name: "backend" }
+        Token.byId("1")!.data // => { name: "laptop" }
+        """,
+    )
 
 
 def _secrets_by_document(
@@ -197,20 +315,29 @@ def _secrets_by_document(
 
 @method("Token", "byDocument", "(document: Doc) => Set<Token>", effect=READ)
 def tokens_by_document(rt: Runtime, this: Module, document: Doc) -> SetValue:
-    """Return the set of tokens that belong to an identity document."""
+    """Return the set of tokens that belong to an identity document.
+
+    Token.byDocument(Author.byId("1")).map(.data) // => { data: [{ name: "laptop" }] }
+    """
     return ArraySet(list(_secrets_by_document(rt, TOKENS, document)))
 
 
 @method("Credential", "byDocument", "(document: Doc) => Ref<Credential>", effect=READ)
 def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
-    """Return a reference to the credential of an identity document, which may not exist."""
+    """Return a reference to the credential of an identity document, which may not exist.
+
+    Credential.byDocument(Author.byId("1")).exists() // => true
+    """
     found = _secrets_by_document(rt, CREDENTIALS, document)
     return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at))
 
 
 @method("Credential#", "verify", "(secret: String) => Boolean", effect=READ)
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
-    """Return whether `secret` matches the credential's password."""
+    """Return whether `secret` matches the credential's password.
+
+    Credential.byDocument(Author.byId("1"))!.verify("a wrong guess") // => false
+    """
     document = read_existing(rt, this, "verify")
     return _check_password(rt, document, secret) and identity_exists(rt, document.data["document"])
 
@@ -241,7 +368,12 @@ def _check_password(rt: Runtime, credential: Document, password: str) -> bool:
     effect=WRITE,
 )
 def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
-    """Check the password and create a token for the credential's document, expiring at `ttl`."""
+    """Check the password and create a token for the credential's document, expiring at `ttl`.
+
+    let credential = Credential.byDocument(Author.byId("1"))!
+    credential.login("pemberley", Time.now().add(1, "hour")).document.name
+    // => "Jane Austen"
+    """
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
     credential = read_existing(rt, this, "login")
@@ -254,14 +386,24 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
 
 @method("Query", "identity", "() => { *: Any } | Null")
 def identity(rt: Runtime, this: Module) -> Any:
-    """Return the identity document of the caller's token, or null if there is none."""
+    """Return the identity document of the caller's token, or null if there is none.
+
+    // Run with the sample token.
+    Query.identity()?.name
+    // => "Jane Austen"
+    """
     found = rt.context.identity
     return None if found is None else Doc(found.coll, found.id, author=rt.context)
 
 
 @method("Query", "token", "() => Any")
 def token(rt: Runtime, this: Module) -> Any:
-    """Return the caller's token document or JWT payload, or null for a key."""
+    """Return the caller's token document or JWT payload, or null for a key.
+
+    // Run with the sample token.
+    Query.token()?.data
+    // => { name: "laptop" }
+    """
     found = rt.context.token
     if rt.context.payload is not None:
         return rt.context.payload
@@ -270,13 +412,19 @@ def token(rt: Runtime, this: Module) -> Any:
 
 @method("Query", "isEnvTypechecked", "() => Boolean")
 def is_env_typechecked(rt: Runtime, this: Module) -> bool:
-    """Return whether type checking is enabled for the current database."""
+    """Return whether type checking is enabled for the current database.
+
+    Query.isEnvTypechecked() // => true
+    """
     return rt.context.typechecked
 
 
 @method("Query", "isEnvProtected", "() => Boolean")
 def is_env_protected(rt: Runtime, this: Module) -> bool:
-    """Return whether the current database is in protected mode, which needs the `admin` role."""
+    """Return whether the current database is in protected mode, which needs the `admin` role.
+
+    Query.isEnvProtected() // => false
+    """
     if rt.context.role != "admin":
         raise permission_denied()
     return rt.context.protected

@@ -62,13 +62,19 @@ register_instance("Set#", *SETS.values(), SearchSet)
 
 @method("Set", "single", "(element: A) => Set<A>")
 def single(rt: Runtime, this: Any, element: Any) -> SetValue:
-    """Return a set that contains only `element`."""
+    """Return a set that contains only `element`.
+
+    Set.single("a") // => { data: ["a"] }
+    """
     return SingleSet(element)
 
 
 @method("Set", "sequence", "(from: Int, until: Int) => Set<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
-    """Return the set of integers from `from` up to but not including `until`."""
+    """Return the set of integers from `from` up to but not including `until`.
+
+    Set.sequence(1, 4) // => { data: [1, 2, 3] }
+    """
     return SequenceSet(start, until)
 
 
@@ -80,7 +86,12 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
     effect=READ,
 )
 def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None) -> Any:
-    """Return the page that an `after` cursor points to, optionally with a different page size."""
+    """Return the page that an `after` cursor points to, optionally with a different page size.
+
+    let page = Book.all().map(.title).paginate(2)
+    Set.paginate(page.after!)
+    // => { data: ["Ulysses"] }
+    """
     requested_size = None if size is None else _checked_page_size(size)
     if type(cursor) is Cursor:
         cursor = cursor.text
@@ -148,49 +159,76 @@ def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict
     effect=READ,
 )
 def paginate(rt: Runtime, this: SetValue, size: int | None = None) -> dict[str, Any]:
-    """Return the first page as an object with `data` and, if more follows, an `after` cursor."""
+    """Return the first page as an object with `data` and, if more follows, an `after` cursor.
+
+    let page = Book.all().map(.title).paginate(2)
+    { titles: page.data, hasMore: page.after != null }
+    // => { titles: ["Emma", "Hamlet"], hasMore: true }
+    """
     return page_object(rt, this, this.size if size is None else _checked_page_size(size), None)
 
 
 @method("Set#", "pageSize", "(size: Int) => Set<A>")
 def page_size(rt: Runtime, this: SetValue, size: int) -> SetValue:
-    """Return the same set with a page size between 1 and 16,000 instead of the default 16."""
+    """Return the same set with a page size between 1 and 16,000 instead of the default 16.
+
+    Book.all().map(.title).pageSize(2).paginate().data // => ["Emma", "Hamlet"]
+    """
     return replace(this, size=_checked_page_size(size))  # type: ignore[type-var]
 
 
 @method("Set#", "where", "(predicate/pred: (A => Boolean | Null)) => Set<A>")
 def where(rt: Runtime, this: SetValue, predicate: Any) -> SetValue:
-    """Return the set of elements for which the predicate is true."""
+    """Return the set of elements for which the predicate is true.
+
+    Book.all().where(.price < 10).map(.title) // => { data: ["Emma", "Hamlet"] }
+    """
     return WhereSet(this, predicate, rt.explicit_at, this.size)
 
 
 @method("Set#", "map", "(mapper: (A => B)) => Set<B>")
 def map_(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
-    """Return the set of results of applying `mapper`, which must not write, to each element."""
+    """Return the set of results of applying `mapper`, which must not write, to each element.
+
+    Book.all().map(book => book.price * 2) // => { data: [18, 12, 30] }
+    """
     return MapSet(this, mapper, rt.explicit_at, this.size)
 
 
 @method("Set#", "flatMap", "(mapper: (A => Set<B>)) => Set<B>")
 def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
-    """Apply `mapper` to each element and concatenate the sets that it returns."""
+    """Apply `mapper` to each element and concatenate the sets that it returns.
+
+    ["play", "novel"].toSet().flatMap(genre => Book.where(.genre == genre)).map(.title)
+    // => { data: ["Hamlet", "Emma", "Ulysses"] }
+    """
     return FlatMapSet(this, mapper, backward=False, at=rt.explicit_at, size=this.size)
 
 
 @method("Set#", "distinct", "() => Set<A>")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
-    """Return the set without duplicates. The result can have at most 16,000 elements."""
+    """Return the set without duplicates. The result can have at most 16,000 elements.
+
+    Book.all().map(.genre).distinct() // => { data: ["novel", "play"] }
+    """
     return DistinctSet(this, rt.explicit_at, this.size)
 
 
 @method("Set#", "drop", "(amount: Int) => Set<A>")
 def drop(rt: Runtime, this: SetValue, amount: int) -> SetValue:
-    """Return the set without its first `amount` elements."""
+    """Return the set without its first `amount` elements.
+
+    Book.all().drop(1).map(.title) // => { data: ["Hamlet", "Ulysses"] }
+    """
     return DropSet(this, amount, rt.explicit_at, this.size)
 
 
 @method("Set#", "take", "(limit: Int) => Set<A>")
 def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
-    """Return the set of the first `limit` elements."""
+    """Return the set of the first `limit` elements.
+
+    Book.all().order(.price).take(2).map(.title) // => { data: ["Hamlet", "Emma"] }
+    """
     if limit < 0:
         raise query_error(
             "invalid_bounds", f"expected `limit` to be greater than 0, received {limit}"
@@ -204,85 +242,127 @@ def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
 
     Wrap an accessor in `desc()` for descending order. The set can have any size. Each page reads
     the whole set again, unless an index has the same order.
+
+    Book.all().order(.genre, desc(.price)).map(.title) // => { data: ["Ulysses", "Emma", "Hamlet"] }
     """
     return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 
 
 @method("Set#", "reverse", "() => Set<A>")
 def reverse(rt: Runtime, this: SetValue) -> SetValue:
-    """Return the set in reverse order."""
+    """Return the set in reverse order.
+
+    Book.all().reverse().map(.title) // => { data: ["Ulysses", "Hamlet", "Emma"] }
+    """
     return reversed_set(rt, this)
 
 
 @method("Set#", "concat", "(other: Set<B>) => Set<A | B>")
 def concat(rt: Runtime, this: SetValue, other: SetValue) -> SetValue:
-    """Return the set of the elements of this set followed by those of `other`."""
+    """Return the set of the elements of this set followed by those of `other`.
+
+    Book.all().map(.title).concat(Set.single("Faust"))
+    // => { data: ["Emma", "Hamlet", "Ulysses", "Faust"] }
+    """
     return ConcatSet(this, other)
 
 
 @method("Set#", "toSet", "() => Set<A>")
 def to_set(rt: Runtime, this: SetValue) -> SetValue:
-    """Return the set itself."""
+    """Return the set itself.
+
+    Set.sequence(1, 4).toSet() // => { data: [1, 2, 3] }
+    """
     return this
 
 
 @method("Set#", "toArray", "() => Array<A>", effect=READ)
 def to_array(rt: Runtime, this: SetValue) -> list[Any]:
-    """Read a set of at most 16,000 elements into an array."""
+    """Read a set of at most 16,000 elements into an array.
+
+    Book.all().map(.title).toArray() // => ["Emma", "Hamlet", "Ulysses"]
+    """
     return read_all(rt, this)
 
 
 @method("Set#", "toString", "() => String")
 def to_string(rt: Runtime, this: SetValue) -> str:
-    """Return the string "[set]" without reading the set."""
+    """Return the string "[set]" without reading the set.
+
+    Book.all().toString() // => "[set]"
+    """
     return "[set]"
 
 
 @method("Set#", "first", "() => A | Null", effect=READ)
 def first(rt: Runtime, this: SetValue) -> Any:
-    """Return the first element, or null if the set is empty."""
+    """Return the first element, or null if the set is empty.
+
+    Book.all().order(.price).first()?.title // => "Hamlet"
+    """
     return next(iterate(rt, head(this, 1)), None)
 
 
 @method("Set#", "last", "() => A | Null", effect=READ)
 def last(rt: Runtime, this: SetValue) -> Any:
-    """Return the last element, or null if the set is empty."""
+    """Return the last element, or null if the set is empty.
+
+    Book.all().last()?.title // => "Ulysses"
+    """
     return next(iterate(rt, head(reversed_set(rt, this), 1)), None)
 
 
 @method("Set#", "isEmpty", "() => Boolean", effect=READ)
 def is_empty(rt: Runtime, this: SetValue) -> bool:
-    """Return whether the set has no elements."""
+    """Return whether the set has no elements.
+
+    Book.where(.genre == "poetry").isEmpty() // => true
+    """
     return next(head(this, 1).elements(rt, None), None) is None
 
 
 @method("Set#", "nonEmpty", "() => Boolean", effect=READ)
 def non_empty(rt: Runtime, this: SetValue) -> bool:
-    """Return whether the set has at least one element."""
+    """Return whether the set has at least one element.
+
+    Book.where(.genre == "play").nonEmpty() // => true
+    """
     return not is_empty(rt, this)
 
 
 @method("Set#", "count", "() => Number", effect=READ)
 def count(rt: Runtime, this: SetValue) -> int:
-    """Return the number of elements, by reading the entire set."""
+    """Return the number of elements, by reading the entire set.
+
+    Book.where(.genre == "novel").count() // => 2
+    """
     return this.count(rt)
 
 
 @method("Set#", "includes", "(element: A) => Boolean", effect=READ)
 def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
-    """Return whether the set contains `element`."""
+    """Return whether the set contains `element`.
+
+    Book.all().map(.title).includes("Emma") // => true
+    """
     return any(structurally_equal(rt, item, element) for item in iterate(rt, this))
 
 
 @method("Set#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
-    """Return the first element for which the predicate is true, or null."""
+    """Return the first element for which the predicate is true, or null.
+
+    Book.all().firstWhere(.genre == "novel")?.title // => "Emma"
+    """
     return next(iterate(rt, WhereSet(this, predicate, rt.explicit_at, this.size)), None)
 
 
 @method("Set#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
-    """Return the last element that satisfies the predicate, or null, in a set of at most 16,000."""
+    """Return the last element that satisfies the predicate, or null, in a set of at most 16,000.
+
+    Book.all().lastWhere(.price < 10)?.title // => "Hamlet"
+    """
     for item in reversed(read_all(rt, this)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -291,7 +371,10 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 
 @method("Set#", "any", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
-    """Return whether the predicate is true for at least one element."""
+    """Return whether the predicate is true for at least one element.
+
+    Book.all().any(.price > 10) // => true
+    """
     return any(
         predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
@@ -301,7 +384,10 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
 @method("Set#", "every", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
-    """Return whether the predicate is true for all elements."""
+    """Return whether the predicate is true for all elements.
+
+    Book.all().every(.price > 10) // => false
+    """
     return all(
         predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
@@ -311,7 +397,11 @@ def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
 @method("Set#", "fold", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
-    """Reduce the elements from first to last to one value, starting from `seed`."""
+    """Reduce the elements from first to last to one value, starting from `seed`.
+
+    Book.all().fold("Read:", (text, book) => text + " " + book.title)
+    // => "Read: Emma Hamlet Ulysses"
+    """
     for items in pages(rt, this):
         for item in items:
             seed = call_value(rt, reducer, (seed, item))
@@ -320,13 +410,21 @@ def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
 
 @method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold_right(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
-    """Reduce the elements from last to first to one value, starting from `seed`."""
+    """Reduce the elements from last to first to one value, starting from `seed`.
+
+    Book.all().foldRight("Read:", (text, book) => text + " " + book.title)
+    // => "Read: Ulysses Hamlet Emma"
+    """
     return fold(rt, reversed_set(rt, this), seed, reducer)
 
 
 @method("Set#", "reduce", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
-    """Reduce the elements from first to last to one value, or return null if there are none."""
+    """Reduce the elements from first to last to one value, or return null if there are none.
+
+    Book.all().map(.title).reduce((text, title) => text + ", " + title)
+    // => "Emma, Hamlet, Ulysses"
+    """
     accumulated: Any = None
     started = False
     for items in pages(rt, this):
@@ -338,7 +436,11 @@ def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
 
 @method("Set#", "reduceRight", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce_right(rt: Runtime, this: SetValue, reducer: Any) -> Any:
-    """Reduce the elements from last to first to one value, or return null if there are none."""
+    """Reduce the elements from last to first to one value, or return null if there are none.
+
+    Book.all().map(.title).reduceRight((text, title) => text + ", " + title)
+    // => "Ulysses, Hamlet, Emma"
+    """
     return reduce(rt, reversed_set(rt, this), reducer)
 
 
@@ -347,6 +449,8 @@ def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
     """Combine the elements and `seed` into one value with an associative function.
 
     The elements are combined pairwise, not from left to right.
+
+    Book.all().map(.price).aggregate(0, (a, b) => a + b) // => 30
     """
     for items in pages(rt, this):
         if items:
@@ -356,7 +460,12 @@ def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
 
 @method("Set#", "forEach", "(callback/func: (A => Any)) => Null", effect=READ)
 def for_each(rt: Runtime, this: SetValue, callback: Any) -> None:
-    """Call `callback` on each element for its side effects and return null."""
+    """Call `callback` on each element for its side effects and return null.
+
+    Book.all().forEach(book => book.update({ price: book.price + 1 }))
+    Book.all().map(.price)
+    // => { data: [10, 7, 16] }
+    """
     for items in pages(rt, this):
         for item in items:
             call_value(rt, callback, (item,))

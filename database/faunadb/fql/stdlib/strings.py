@@ -18,18 +18,32 @@ from faunadb.model.doubles import parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
 
 # `executor.member_access.get_index` implements indexing.
-declare("String#", "[]", "(index: Int) => String", "Return the character at `index`, like `at()`.")
+declare(
+    "String#",
+    "[]",
+    "(index: Int) => String",
+    """Return the character at `index`, like `at()`.
+
+    "Emma"[0] // => "E"
+    """,
+)
 
 
 @getter("String#", "length", "Number")
 def length(rt: Runtime, this: str) -> int:
-    """Return the number of characters (Unicode code points)."""
+    """Return the number of characters (Unicode code points).
+
+    "Emma".length // => 4
+    """
     return len(this)
 
 
 @method("String#", "at", "(index: Int) => String", partial=True)
 def at(rt: Runtime, this: str, index: int) -> str:
-    """Return the character at the zero-based `index`, or fail if it is out of bounds."""
+    """Return the character at the zero-based `index`, or fail if it is out of bounds.
+
+    "Emma".at(0) // => "E"
+    """
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
@@ -37,25 +51,37 @@ def at(rt: Runtime, this: str, index: int) -> str:
 
 @method("String#", "concat", "(other: String) => String")
 def concat(rt: Runtime, this: str, other: str) -> str:
-    """Return this string followed by `other`."""
+    """Return this string followed by `other`.
+
+    "note".concat("book") // => "notebook"
+    """
     return checked_string(this + other)
 
 
 @method("String#", "endsWith", "(suffix: String) => Boolean", partial=True)
 def ends_with(rt: Runtime, this: str, suffix: str) -> bool:
-    """Return whether the string ends with `suffix`."""
+    """Return whether the string ends with `suffix`.
+
+    "cover.png".endsWith(".png") // => true
+    """
     return this.endswith(suffix)
 
 
 @method("String#", "startsWith", "(prefix: String) => Boolean", partial=True)
 def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
-    """Return whether the string starts with `prefix`."""
+    """Return whether the string starts with `prefix`.
+
+    "notebook".startsWith("note") // => true
+    """
     return this.startswith(prefix)
 
 
 @method("String#", "includes", "(pattern: String) => Boolean")
 def includes(rt: Runtime, this: str, pattern: str) -> bool:
-    """Return whether the string contains `pattern`."""
+    """Return whether the string contains `pattern`.
+
+    "notebook".includes("book") // => true
+    """
     return pattern in this
 
 
@@ -66,7 +92,10 @@ def includes(rt: Runtime, this: str, pattern: str) -> bool:
     "(pattern: String, start: Int) => Number | Null",
 )
 def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> int | None:
-    """Return the index of the first occurrence of `pattern` at or after `start`, or null."""
+    """Return the index of the first occurrence of `pattern` at or after `start`, or null.
+
+    "banana".indexOf("an") // => 1
+    """
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
     position = this.find(pattern, start or 0)
@@ -80,7 +109,10 @@ def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> 
     "(pattern: String, end: Int) => Number | Null",
 )
 def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) -> int | None:
-    """Return the index of the last occurrence of `pattern` at or before `end`, or null."""
+    """Return the index of the last occurrence of `pattern` at or before `end`, or null.
+
+    "banana".lastIndexOf("an") // => 3
+    """
     if end is not None and not 0 <= end < len(this):
         raise out_of_bounds(end, len(this))
     searched = this if end is None else this[: end + len(pattern)]
@@ -90,7 +122,10 @@ def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) 
 
 @method("String#", "insert", "(index: Int, other: String) => String")
 def insert(rt: Runtime, this: str, index: int, other: str) -> str:
-    """Return the string with `other` inserted at `index`."""
+    """Return the string with `other` inserted at `index`.
+
+    "202403".insert(4, "-") // => "2024-03"
+    """
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return checked_string(this[:index] + other + this[index:])
@@ -103,7 +138,10 @@ def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     "(pattern: String, replacement: String, amount: Int) => String",
 )
 def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int = 1) -> str:
-    """Replace the first occurrence of `pattern`, or the first `amount` occurrences."""
+    """Replace the first occurrence of `pattern`, or the first `amount` occurrences.
+
+    "a-b-c".replace("-", "+") // => "a+b-c"
+    """
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
     if not pattern:  # An empty pattern matches at the start every time.
@@ -115,7 +153,10 @@ def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int 
 
 @method("String#", "replaceAll", "(pattern: String, replacement: String) => String")
 def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
-    """Replace every occurrence of `pattern`."""
+    """Replace every occurrence of `pattern`.
+
+    "a-b-c".replaceAll("-", "+") // => "a+b+c"
+    """
     if not pattern:
         if not replacement:
             raise invalid_argument("pattern", "must not be empty")
@@ -128,7 +169,10 @@ def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
     "String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String", partial=True
 )
 def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
-    """Return the characters from index `start` up to but not including `end`, or to the end."""
+    """Return the characters from index `start` up to but not including `end`, or to the end.
+
+    "notebook".slice(0, 4) // => "note"
+    """
     start = max(0, start)
     end = len(this) if end is None else min(len(this), max(start, end))
     charge_string(rt, max(0, end - start))
@@ -137,7 +181,10 @@ def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
 
 @method("String#", "split", "(separator: String) => Array<String>")
 def split(rt: Runtime, this: str, separator: str) -> list[str]:
-    """Split the string at each occurrence of `separator`."""
+    """Split the string at each occurrence of `separator`.
+
+    "a,b,c".split(",") // => ["a", "b", "c"]
+    """
     if separator:
         rt.charge(1 + this.count(separator))
         return this.split(separator)
@@ -155,7 +202,10 @@ def utf16_units(text: str) -> list[str]:
 
 @method("String#", "splitAt", "(index: Int) => [String, String]")
 def split_at(rt: Runtime, this: str, index: int) -> list[str]:
-    """Return the part before `index` and the part from `index` on."""
+    """Return the part before `index` and the part from `index` on.
+
+    "notebook".splitAt(4) // => ["note", "book"]
+    """
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return [this[:index], this[index:]]
@@ -163,13 +213,19 @@ def split_at(rt: Runtime, this: str, index: int) -> list[str]:
 
 @method("String#", "toLowerCase", "() => String")
 def to_lower_case(rt: Runtime, this: str) -> str:
-    """Return the string in lowercase."""
+    """Return the string in lowercase.
+
+    "Emma".toLowerCase() // => "emma"
+    """
     return checked_string(this.lower())
 
 
 @method("String#", "toUpperCase", "() => String")
 def to_upper_case(rt: Runtime, this: str) -> str:
-    """Return the string in uppercase."""
+    """Return the string in uppercase.
+
+    "Emma".toUpperCase() // => "EMMA"
+    """
     return checked_string(this.upper())
 
 
@@ -187,6 +243,8 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
     """Normalize the string for case-insensitive comparison, or to the given Unicode form.
 
     The formats are "NFKCCaseFold" (the default), "NFC", "NFD", "NFKC" and "NFKD".
+
+    "Straße".casefold() // => "strasse"
     """
     if not this.isascii():  # A character can become 18, and many marks take quadratic time.
         if len(this) > MARKS_ON_LOOP_MAX:
@@ -226,30 +284,46 @@ def _checked_radix(radix: int) -> int:
 
 @method("String#", "parseInt", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_int(rt: Runtime, this: str, radix: int = 10) -> int | None:
-    """Parse the string as a 32-bit integer in base `radix` (default 10), or return null."""
+    """Parse the string as a 32-bit integer in base `radix` (default 10), or return null.
+
+    "42".parseInt() // => 42
+    "ff".parseInt(16) // => 255
+    """
     return parse_integer(this, _checked_radix(radix), INT_MIN, INT_MAX)
 
 
 @method("String#", "parseLong", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_long(rt: Runtime, this: str, radix: int = 10) -> int | None:
-    """Parse the string as a 64-bit integer in base `radix` (default 10), or return null."""
+    """Parse the string as a 64-bit integer in base `radix` (default 10), or return null.
+
+    "9000000000".parseLong() // => 9000000000
+    """
     value = parse_integer(this, _checked_radix(radix), LONG_MIN, LONG_MAX)
     return None if value is None else Long(value)
 
 
 @method("String#", "parseDouble", "() => Number | Null")
 def parse_double_(rt: Runtime, this: str) -> float | None:
-    """Parse the string as a Double, or return null."""
+    """Parse the string as a Double, or return null.
+
+    "2.5".parseDouble() // => 2.5
+    """
     return parse_double(this)
 
 
 @method("String#", "parseNumber", "() => Number | Null")
 def parse_number_(rt: Runtime, this: str) -> Any:
-    """Parse the string as an Int, a Long or a Double, whichever fits first, or return null."""
+    """Parse the string as an Int, a Long or a Double, whichever fits first, or return null.
+
+    ["42", "2.5", "many"].map(.parseNumber()) // => [42, 2.5, null]
+    """
     return parse_number(this)
 
 
 @method("String#", "toString", "() => String", partial=True)
 def to_string(rt: Runtime, this: str) -> str:
-    """Return the string itself."""
+    """Return the string itself.
+
+    "Emma".toString() // => "Emma"
+    """
     return this

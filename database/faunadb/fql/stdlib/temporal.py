@@ -32,7 +32,11 @@ _DAY_NANOS = DAY_SECONDS * NANOS
 @method("Time", "()", "(time: String) => Time")
 @method("Time", "fromString", "(time: String) => Time")
 def time_from(rt: Runtime, this: Any, text: str) -> Time:
-    """Parse an ISO 8601 timestamp into a Time."""
+    """Parse an ISO 8601 timestamp into a Time.
+
+    Time("2024-03-09T17:04:05+02:00") // => Time("2024-03-09T15:04:05Z")
+    Time.fromString("2024-03-09T15:04:05Z") // => Time("2024-03-09T15:04:05Z")
+    """
     found = parse_time(text) if len(text) < 64 else None
     if found is None:
         raise QueryError("invalid_time", f"`{text}` is not a valid time.")
@@ -41,20 +45,30 @@ def time_from(rt: Runtime, this: Any, text: str) -> Time:
 
 @method("Time", "now", "() => Time", effect=OBSERVATION)
 def now(rt: Runtime, this: Any) -> Time:
-    """Return the current time, which is the snapshot time and is constant within a query."""
+    """Return the current time, which is the snapshot time and is constant within a query.
+
+    Time.now() == Time.now() // => true
+    """
     return Time.from_micros(rt.view.snapshot_ts)
 
 
 @method("Time", "epoch", "(offset: Number, unit: String) => Time")
 def epoch(rt: Runtime, this: Any, offset: float, unit: str) -> Time:
-    """Return the time that is `offset` units after 1970-01-01T00:00:00Z."""
+    """Return the time that is `offset` units after 1970-01-01T00:00:00Z.
+
+    Time.epoch(1700000000, "seconds") // => Time("2023-11-14T22:13:20Z")
+    """
     return checked_time(epoch_nanos(offset, unit))
 
 
 @method("Date", "()", "(date: String) => Date")
 @method("Date", "fromString", "(date: String) => Date")
 def date_from(rt: Runtime, this: Any, text: str) -> Date:
-    """Parse a `YYYY-MM-DD` string into a Date."""
+    """Parse a `YYYY-MM-DD` string into a Date.
+
+    Date("2024-03-09") // => Date("2024-03-09")
+    Date.fromString("2024-03-09") // => Date("2024-03-09")
+    """
     found = parse_date(text) if len(text) < 64 else None
     if found is None:
         raise QueryError("invalid_date", f"`{text}` is not a valid date.")
@@ -63,13 +77,19 @@ def date_from(rt: Runtime, this: Any, text: str) -> Date:
 
 @method("Date", "today", "() => Date")
 def today(rt: Runtime, this: Any) -> Date:
-    """Return the current date in UTC."""
+    """Return the current date in UTC.
+
+    Date.today().year == Time.now().year // => true
+    """
     return Date(rt.view.snapshot_ts // 1_000_000 // DAY_SECONDS)
 
 
 @method("TransactionTime", "()", "() => TransactionTime")
 def transaction_time(rt: Runtime, this: Any) -> Any:
-    """Return a placeholder that becomes the transaction's commit time when it is stored."""
+    """Return a placeholder that becomes the transaction's commit time when it is stored.
+
+    Book.byId("1")!.update({ soldAt: TransactionTime() }).soldAt isa TransactionTime // => true
+    """
     return TRANSACTION_TIME
 
 
@@ -81,71 +101,109 @@ def _epoch_days(value: Date | Time) -> int:
 @getter("Time#", "year", "Number")
 @getter("Date#", "year", "Number")
 def year(rt: Runtime, this: Date | Time) -> int:
-    """Return the year."""
+    """Return the year.
+
+    Date("2024-03-09").year // => 2024
+    Time("2024-03-09T15:04:05Z").year // => 2024
+    """
     return days_to_date(_epoch_days(this))[0]
 
 
 @getter("Time#", "month", "Number")
 @getter("Date#", "month", "Number")
 def month(rt: Runtime, this: Date | Time) -> int:
-    """Return the month, from 1 to 12."""
+    """Return the month, from 1 to 12.
+
+    Date("2024-03-09").month // => 3
+    Time("2024-03-09T15:04:05Z").month // => 3
+    """
     return days_to_date(_epoch_days(this))[1]
 
 
 @getter("Time#", "dayOfMonth", "Number")
 @getter("Date#", "dayOfMonth", "Number")
 def day_of_month(rt: Runtime, this: Date | Time) -> int:
-    """Return the day of the month, from 1 to 31."""
+    """Return the day of the month, from 1 to 31.
+
+    Date("2024-03-09").dayOfMonth // => 9
+    Time("2024-03-09T15:04:05Z").dayOfMonth // => 9
+    """
     return days_to_date(_epoch_days(this))[2]
 
 
 @getter("Time#", "dayOfWeek", "Number")
 @getter("Date#", "dayOfWeek", "Number")
 def day_of_week_(rt: Runtime, this: Date | Time) -> int:
-    """Return the day of the week, from 1 for Monday to 7 for Sunday."""
+    """Return the day of the week, from 1 for Monday to 7 for Sunday.
+
+    Date("2024-03-09").dayOfWeek // => 6
+    Time("2024-03-09T15:04:05Z").dayOfWeek // => 6
+    """
     return day_of_week(_epoch_days(this))
 
 
 @getter("Time#", "dayOfYear", "Number")
 @getter("Date#", "dayOfYear", "Number")
 def day_of_year_(rt: Runtime, this: Date | Time) -> int:
-    """Return the day of the year, from 1 to 366."""
+    """Return the day of the year, from 1 to 366.
+
+    Date("2024-03-09").dayOfYear // => 69
+    Time("2024-03-09T15:04:05Z").dayOfYear // => 69
+    """
     return day_of_year(_epoch_days(this))
 
 
 @getter("Time#", "hour", "Number")
 def hour(rt: Runtime, this: Time) -> int:
-    """Return the hour in UTC, from 0 to 23."""
+    """Return the hour in UTC, from 0 to 23.
+
+    Time("2024-03-09T15:04:05Z").hour // => 15
+    """
     return this.nanos // (3600 * NANOS) % 24
 
 
 @getter("Time#", "minute", "Number")
 def minute(rt: Runtime, this: Time) -> int:
-    """Return the minute, from 0 to 59."""
+    """Return the minute, from 0 to 59.
+
+    Time("2024-03-09T15:04:05Z").minute // => 4
+    """
     return this.nanos // (60 * NANOS) % 60
 
 
 @getter("Time#", "second", "Number")
 def second(rt: Runtime, this: Time) -> int:
-    """Return the second, from 0 to 59."""
+    """Return the second, from 0 to 59.
+
+    Time("2024-03-09T15:04:05Z").second // => 5
+    """
     return this.nanos // NANOS % 60
 
 
 @method("Time#", "toMicros", "() => Number")
 def to_micros(rt: Runtime, this: Time) -> float:
-    """Return the number of microseconds since the Unix epoch, rounded down."""
+    """Return the number of microseconds since the Unix epoch, rounded down.
+
+    Time("1970-01-01T00:00:01.5Z").toMicros() // => 1500000
+    """
     return narrow(wrap(this.nanos // 1000))
 
 
 @method("Time#", "toMillis", "() => Number")
 def to_millis(rt: Runtime, this: Time) -> float:
-    """Return the number of milliseconds since the Unix epoch, rounded down."""
+    """Return the number of milliseconds since the Unix epoch, rounded down.
+
+    Time("1970-01-01T00:00:01.5Z").toMillis() // => 1500
+    """
     return narrow(wrap(this.nanos // 1_000_000))
 
 
 @method("Time#", "toSeconds", "() => Number")
 def to_seconds(rt: Runtime, this: Time) -> float:
-    """Return the number of seconds since the Unix epoch, rounded down."""
+    """Return the number of seconds since the Unix epoch, rounded down.
+
+    Time("1970-01-01T00:00:01.5Z").toSeconds() // => 1
+    """
     return narrow(this.nanos // NANOS)
 
 
@@ -158,13 +216,19 @@ def _checked_offset(offset: int, bound: str) -> int:
 
 @method("Time#", "add", "(amount: Number, unit: String) => Time")
 def time_add(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    """Return the time `amount` units later, for a unit from "nanoseconds" to "days"."""
+    """Return the time `amount` units later, for a unit from "nanoseconds" to "days".
+
+    Time("2024-03-09T15:00:00Z").add(90, "minutes") // => Time("2024-03-09T16:30:00Z")
+    """
     return checked_time(this.nanos + _checked_offset(offset_nanos(amount, unit), "maximum"))
 
 
 @method("Time#", "subtract", "(amount: Number, unit: String) => Time")
 def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    """Return the time `amount` units earlier, for a unit from "nanoseconds" to "days"."""
+    """Return the time `amount` units earlier, for a unit from "nanoseconds" to "days".
+
+    Time("2024-03-09T15:00:00Z").subtract(7, "days") // => Time("2024-03-02T15:00:00Z")
+    """
     return checked_time(
         this.nanos - _checked_offset(offset_nanos(amount, unit, "minimum"), "minimum")
     )
@@ -172,7 +236,10 @@ def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
 
 @method("Time#", "difference", "(start: Time, unit: String) => Number")
 def time_difference(rt: Runtime, this: Time, start: Time, unit: str) -> float:
-    """Return the number of complete units from `start` to this time."""
+    """Return the number of complete units from `start` to this time.
+
+    Time("2024-03-09T15:45:00Z").difference(Time("2024-03-09T12:00:00Z"), "hours") // => 3
+    """
     span = this.nanos - start.nanos
     count = abs(span) // unit_nanos(unit)
     return narrow(count if span >= 0 else -count)
@@ -196,35 +263,53 @@ def _checked_date(days: int) -> Date:
 
 @method("Date#", "add", "(amount: Number, unit: String) => Date")
 def date_add(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
-    """Return the date `amount` days later; `unit` must be "day" or "days"."""
+    """Return the date `amount` days later; `unit` must be "day" or "days".
+
+    Date("2024-02-28").add(2, "days") // => Date("2024-03-01")
+    """
     return _checked_date(this.days + _date_offset(amount, unit))
 
 
 @method("Date#", "subtract", "(amount: Number, unit: String) => Date")
 def date_subtract(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
-    """Return the date `amount` days earlier; `unit` must be "day" or "days"."""
+    """Return the date `amount` days earlier; `unit` must be "day" or "days".
+
+    Date("2024-03-01").subtract(1, "day") // => Date("2024-02-29")
+    """
     return _checked_date(this.days - _date_offset(amount, unit))
 
 
 @method("Date#", "difference", "(start: Date) => Number")
 def date_difference(rt: Runtime, this: Date, start: Date) -> int:
-    """Return the number of days from `start` to this date."""
+    """Return the number of days from `start` to this date.
+
+    Date("2024-03-09").difference(Date("2024-03-01")) // => 8
+    """
     return Long(this.days - start.days)
 
 
 @method("Time#", "toString", "() => String")
 def time_to_string(rt: Runtime, this: Time) -> str:
-    """Return the time as an ISO 8601 timestamp in UTC."""
+    """Return the time as an ISO 8601 timestamp in UTC.
+
+    Time("2024-03-09T17:04:05+02:00").toString() // => "2024-03-09T15:04:05Z"
+    """
     return display(rt, this)
 
 
 @method("Date#", "toString", "() => String")
 def date_to_string(rt: Runtime, this: Date) -> str:
-    """Return the date in the form `YYYY-MM-DD`."""
+    """Return the date in the form `YYYY-MM-DD`.
+
+    Date("2024-03-09").toString() // => "2024-03-09"
+    """
     return display(rt, this)
 
 
 @method("TransactionTime#", "toString", "() => String")
 def transaction_time_to_string(rt: Runtime, this: Any) -> str:
-    """Return the string "[transaction time]", because the commit time is not known yet."""
+    """Return the string "[transaction time]", because the commit time is not known yet.
+
+    TransactionTime().toString() // => "[transaction time]"
+    """
     return display(rt, this)

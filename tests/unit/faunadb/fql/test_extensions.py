@@ -1,7 +1,4 @@
-"""Every extension of the standard library has a working example and is offered for completion."""
-
-import json
-import re
+"""Every extension of the standard library is offered for completion."""
 
 import pytest
 
@@ -21,24 +18,8 @@ EXTENSIONS = [
 @pytest.fixture(name="store", scope="module")
 def _store() -> EngineStore:
     store = EngineStore()
-    store.data("Collection.create({ name: 'Order', constraints: [{ unique: ['.number'] }] })")
-    store.data("Order.create({ number: 1, status: 'new', price: 3, created: Time.now() })")
+    store.data("Collection.create({ name: 'Order' })")
     return store
-
-
-@pytest.mark.parametrize(("owner", "name"), EXTENSIONS)
-def test_example_in_the_reference_runs_with_type_checking(
-    store: EngineStore, owner: str, name: str
-) -> None:
-    text = " ".join(DECLARATIONS[owner][name].doc.split())
-    spans = re.findall(r"`([^`]*)`(?: is `([^`]*)`)?", text)
-    [(example, result)] = [span for span in spans if f".{name}(" in span[0]]
-
-    response = store.query(example, typecheck=True)
-
-    assert 200 == response["status"], response
-    if result:
-        assert json.loads(result) == response["data"]
 
 
 @pytest.mark.parametrize(("owner", "name"), EXTENSIONS)
