@@ -135,6 +135,7 @@ def test_scanned_document_is_read_again_when_privileges_time_or_data_change(
         ("server", "let d = T.byKind(1).first()!\nT.byId(1)!.update({n: 3})\nd.n"),
         ("server", f"let d = T.all().first()!\nat ({past}) {{ d.n }}"),
         ("server", "T.all().map(.moved).toArray()"),
+        ("server", "T.all().map(d => [d.moved].first()).toArray()"),  # This one uses no blocks.
     ]:
         assert 200 == assert_same_as_plain(store, text, who), text
 

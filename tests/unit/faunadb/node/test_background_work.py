@@ -21,6 +21,7 @@ from support.node.helpers import SECONDS, statuses, value
 DOCUMENTS = 150
 STEP = 10
 ADD_INDEX = 'A.definition.update({indexes: {byN: {terms: [{field: "n"}]}}})\nnull'
+UNPLANNED = "A.all().map(doc => doc)"  # The planner cannot replace this scan with the index.
 STATUS = "A.definition.indexes.byN.status"
 
 
@@ -207,7 +208,7 @@ def test_writes_during_a_step_neither_repeat_it_nor_leave_wrong_entries() -> Non
     assert "complete" == leader.data(STATUS)
     for first in range(-1, DOCUMENTS, 50):
         indexed = f"A.byN({{from: {first}, to: {first + 49}}})"
-        scanned = f"A.where(.n >= {first} && .n <= {first + 49}).order(.n, .m)"
+        scanned = f"{UNPLANNED}.where(.n >= {first} && .n <= {first + 49}).order(.n, .m)"
         assert rows(leader, scanned) == rows(leader, indexed)
 
 
