@@ -83,6 +83,10 @@ nav:
           - how-to/shell.md
           - how-to/console.md
           - how-to/schema.md
+          - how-to/sample-data.md
+          - how-to/from-sql-and-mongodb.md
+          - how-to/relations.md
+          - how-to/paginate.md
           - how-to/search.md
           - how-to/query-plans.md
           - how-to/access-control.md
@@ -137,6 +141,8 @@ nav:
       - reference/conditions.md
       - reference/helm-values.md
       - reference/cli.md
+      - reference/fql.md
+      - reference/fsl.md
       - reference/fql-functions.md
       - reference/type-checking.md
       - reference/python-client.md
