@@ -16,7 +16,7 @@ from faunadb.cli.importer.command import import_options, run
 @database_option
 @click.pass_obj
 def import_(kubectl: Kubectl, /, name: str, database: tuple[str, ...], **options: Any) -> None:
-    """Load a Fauna export, or plain CSV or JSON Lines files, into cluster NAME.
+    """Load a Fauna or MongoDB export, or plain CSV or JSON files, into cluster NAME.
 
     SOURCE is a folder, a file or an object store URL, and is read from this machine. The format is
     detected. If the import is interrupted, run the same command again to resume it.

@@ -237,6 +237,7 @@ def test_import_guide(tmp_path: Path) -> None:
     assert "Imported 2 documents and 1 schema item" in output
     assert '{"data":true' in output
     assert '{"name":"saw","price":19.5,"zip":"01234"}' in output
+    assert '"movie":{"title":"Metropolis","year":1927}' in output
 
 
 def test_export_guide(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ Note: `faunadb serve` imports this module, so the implementation is imported onl
 """
 
 import sys
+from dataclasses import fields
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -20,6 +21,39 @@ import_options = option_group(
         metavar="NAME",
         help="Load plain CSV, JSON or JSON Lines files into this collection, which is created if "
         "it does not exist. Defaults and constraints apply to their rows.",
+    ),
+    click.option(
+        "--type",
+        "types",
+        multiple=True,
+        metavar="COLLECTION.FIELD=TYPE",
+        help="Convert a field to String, Number, Int, Long, Double, Boolean, Time, Date or "
+        "Ref<COLLECTION>. With --collection, FIELD=TYPE is enough. Can be repeated.",
+    ),
+    click.option(
+        "--missing",
+        multiple=True,
+        metavar="TEXT",
+        help="A CSV cell that stands for a missing value in every column. Can be repeated.",
+    ),
+    click.option(
+        "--time-zone",
+        default="",
+        metavar="NAME",
+        help="Zone of times without an offset, such as Europe/Paris. Default: UTC.",
+    ),
+    click.option(
+        "--time-format",
+        default="",
+        metavar="FORMAT",
+        help="Notation of times or dates, such as '%d/%m/%Y %H:%M'. For Unix times, pass seconds, "
+        "milliseconds or microseconds, and name the fields with --type.",
+    ),
+    click.option(
+        "--encoding",
+        default="",
+        metavar="NAME",
+        help="Encoding of the data files, such as cp1251 or shift_jis. Default: detected.",
     ),
     click.option(
         "--schema",
@@ -59,22 +93,28 @@ import_options = option_group(
 
 def run(connection: Connection, options: dict[str, Any]) -> NoReturn:
     """Import with the values of `import_options`, and exit."""
+    from faunadb.cli.importer.choices import Choices  # noqa: PLC0415 - see the note above
     from faunadb.cli.importer.run import Options, run_import  # noqa: PLC0415 - see the note above
 
     if options["schema"] and options["no_schema"]:
         raise click.UsageError("--schema and --no-schema are mutually exclusive")
-    sys.exit(run_import(connection, Options(**options)))
+    chosen = {each.name: options[each.name] for each in fields(Choices)}
+    others = {name: value for name, value in options.items() if name not in chosen}
+    choices = Choices(**chosen)
+    sys.exit(
+        run_import(connection, Options(**others, collection=choices.collection, choices=choices))
+    )
 
 
 @click.command("import")
 @import_options
 @connection_options
 def import_(connection: Connection, **options: Any) -> None:
-    """Load a Fauna export, or plain CSV or JSON Lines files, into a database.
+    """Load a Fauna or MongoDB export, or plain CSV or JSON files, into a database.
 
-    SOURCE is a folder, a file, or an object store URL such as s3://BUCKET/PREFIX?region=REGION.
-    The format is detected. An admin secret is required. If the import is interrupted, run the same
-    command again to resume it.
+    SOURCE is a folder, a file, a zip or tar archive, or an object store URL such as
+    s3://BUCKET/PREFIX?region=REGION. The format is detected. An admin secret is required. If the
+    import is interrupted, run the same command again to resume it.
 
     The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
     1 if the import did not finish.

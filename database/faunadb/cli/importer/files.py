@@ -1,5 +1,6 @@
 """Streaming access to the files of an import, in a folder or an object store."""
 
+import codecs
 import gzip
 import io
 import os
@@ -14,21 +15,34 @@ from typing import Any, BinaryIO, cast
 from faunadb.backup.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
 from faunadb.cli.importer.errors import ImportFailed
 
-DAMAGE = (EOFError, gzip.BadGzipFile, zlib.error)  # what reading corrupt content raises
+DAMAGE = (
+    EOFError,
+    gzip.BadGzipFile,
+    zlib.error,
+    UnicodeError,
+)  # what reading corrupt content raises
 LOCAL_READ_BYTES = 64 * 1024
 STORE_READ_BYTES = 4 * 1024 * 1024
 _GZIP_MAGIC, _BYTE_ORDER_MARK = b"\x1f\x8b", b"\xef\xbb\xbf"
+_WIDE_ENCODINGS = {  # by byte order mark
+    **dict.fromkeys((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
+    **dict.fromkeys((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
+}
 _SKIPPED_FOLDERS = frozenset({"node_modules", "__MACOSX"})
 
 
 @dataclass(frozen=True)
 class SourceFile:
-    """One file. `name` is its path below the source, and `read` returns a range of its bytes."""
+    """One file. `name` is its path below the source, and `read` returns a range of its bytes.
+
+    Without an `encoding` or a byte order mark, it is UTF-8.
+    """
 
     name: str
     size_bytes: int
     read: Callable[[int, int], bytes | memoryview]
     read_bytes: int = LOCAL_READ_BYTES
+    encoding: str = ""
 
     @property
     def suffix(self) -> str:
@@ -39,18 +53,47 @@ class SourceFile:
     def base_name(self) -> str:
         return self.name.rpartition("/")[2]
 
+    def open_stored(self) -> io.BufferedReader:
+        """Return the bytes as they are stored, with random access."""
+        return io.BufferedReader(_Ranges(self), self.read_bytes)
+
     @contextmanager
     def open(self) -> Iterator[tuple[BinaryIO, Callable[[], int]]]:
-        """Yield the uncompressed content, and a function that returns the stored bytes read."""
+        """Yield the content as UTF-8, and a function that returns the stored bytes read."""
         with ExitStack() as stack:
-            stored = stack.enter_context(io.BufferedReader(_Ranges(self), self.read_bytes))
+            stored = stack.enter_context(self.open_stored())
             content: io.BufferedReader[Any] | gzip.GzipFile = stored
             if stored.peek(2).startswith(_GZIP_MAGIC):
                 content = stack.enter_context(gzip.GzipFile(fileobj=stored))
             with suppress(*DAMAGE):  # The caller's first read fails too, and reports it.
-                if content.peek(3).startswith(_BYTE_ORDER_MARK):
+                head = content.peek(4)
+                marked = (name for mark, name in _WIDE_ENCODINGS.items() if head.startswith(mark))
+                if head.startswith(_BYTE_ORDER_MARK):
                     content.read(3)
+                elif encoding := next(marked, self.encoding):
+                    content = io.BufferedReader(_Transcoded(content.read, encoding))
             yield cast("BinaryIO", content), stored.tell
+
+
+class _Transcoded(io.RawIOBase):
+    """Text as UTF-8. Bytes that are invalid in `encoding` are kept, so their record is rejected."""
+
+    def __init__(self, read: Callable[[int], bytes], encoding: str) -> None:
+        self._read, self._pending = read, b""
+        self._decoder = codecs.getincrementaldecoder(encoding)("surrogateescape")
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not self._pending:
+            part = self._read(LOCAL_READ_BYTES)
+            self._pending = self._decoder.decode(part, not part).encode(errors="surrogateescape")
+            if not part:
+                break
+        data, self._pending = self._pending[: len(buffer)], self._pending[len(buffer) :]
+        buffer[: len(data)] = data
+        return len(data)
 
 
 class _Ranges(io.RawIOBase):
@@ -59,6 +102,13 @@ class _Ranges(io.RawIOBase):
 
     def readable(self) -> bool:
         return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        self._offset = max((0, self._offset, self._file.size_bytes)[whence] + offset, 0)
+        return self._offset
 
     def tell(self) -> int:
         return self._offset
@@ -102,11 +152,16 @@ def list_files(source: str, credentials_dir: Path | None, ca_file: Path | None) 
 
 def _stored_files(store: CloudObjectStore, only: str) -> Iterator[SourceFile]:
     for key, size_bytes in store.list(""):
-        parts = key.split("/")
-        if parts[-3:-2] == ["collections"] and parts[-1].startswith(parts[-2]):
-            del parts[-2:]  # A collection can have any name.
-        if key == only if only else not any(map(_is_skipped, parts)):
+        if key == only if only else not is_skipped_path(key):
             yield SourceFile(key, size_bytes, partial(store.get_range, key), STORE_READ_BYTES)
+
+
+def is_skipped_path(path: str) -> bool:
+    """Return whether a file in a store or an archive is hidden, or is in a skipped folder."""
+    parts = path.split("/")
+    if parts[-3:-2] == ["collections"] and parts[-1].startswith(parts[-2]):
+        del parts[-2:]  # A collection can have any name.
+    return any(map(_is_skipped, parts))
 
 
 def _local_files(root: Path) -> Iterator[SourceFile]:

@@ -17,6 +17,7 @@ from typing import Any, TextIO
 import click
 
 from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.source import DataFile
 from faunadb.cli.importer.splitting import Line
 from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
@@ -47,6 +48,7 @@ _NOTES = {
     NoteKind.INEXACT_NUMBER: "{count} in {subject} above 2^53, which JavaScript may have rounded",
     NoteKind.NOT_METADATA: "{count} with a value that cannot be the document's {subject}, stored "
     "as data.{subject}",
+    NoteKind.MISSING_VALUE: "{count} in {subject} read as a missing value",
 }
 
 
@@ -83,6 +85,8 @@ class Report:
         self.definitions_count = 0
         self.ignored: Sequence[str] = ()
         self.problems: list[str] = []
+        self.warnings: list[str] = []
+        self.surveys: dict[str, FieldSurvey] = {}
 
     @property
     def rejected_count(self) -> int:
@@ -127,7 +131,7 @@ class Report:
             text = _printable(f"{data.file.name}:{line.number}: rejected: {reason}")
             click.echo(start + text, err=True)
         entry = {"file": data.file.name, "line": line.number, "reason": reason}
-        entry["text"] = line.text.decode(errors="backslashreplace")
+        entry["text"] = (line.original or line.text).decode(errors="backslashreplace")
         try:
             if self._rejects is None:
                 opener = partial(os.open, mode=0o600)  # It can hold password hashes.
@@ -144,6 +148,7 @@ class Report:
     def summary(self) -> Iterator[str]:
         """Yield the lines of the summary."""
         yield from self._table()
+        yield from self._fields()
         for (collection, kind, subject), found in sorted(self._notes.items()):
             text = _NOTES[kind].format(count=f"{found.count:,}", subject=subject)
             more = ", ..." if found.count > len(found.places) else ""
@@ -153,6 +158,11 @@ class Report:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
         if not self.rejected_count and self._rejects_path.is_file():
             yield f"Note: Nothing was rejected. {self._rejects_path} is from an earlier import."
+        warnings = [*self.warnings]
+        for _, survey in sorted(self.surveys.items()):
+            warnings += survey.warnings()
+        for warning in warnings:
+            yield _printable(f"Warning: {warning}")
         for problem in self.problems:
             yield _printable(f"Problem: {problem}")
         if self.rejected_count:
@@ -163,12 +173,25 @@ class Report:
             f"{count:,} {noun}{'' if count == 1 else 's'}"
             for count, noun in ((imported, "document"), (self.definitions_count, "schema item"))
         )
+        advice = " Read the warnings before you use the data." if warnings else ""
         if self._is_dry_run:
-            yield f"Dry run: would import {what}. Nothing was written."
+            yield f"Dry run: would import {what}. Nothing was written.{advice}"
             return
         earlier = f" An earlier attempt had written {repeated:,} of them." if repeated else ""
         verified = "" if self.problems else " The counts were verified."
-        yield f"Imported {what} in {time.monotonic() - self._began_s:.1f} s.{earlier}{verified}"
+        elapsed_s = time.monotonic() - self._began_s
+        yield f"Imported {what} in {elapsed_s:.1f} s.{earlier}{verified}{advice}"
+
+    def _fields(self) -> Iterator[str]:
+        for name, survey in sorted(self.surveys.items()):
+            if found := [[*map(_printable, row)] for row in survey.rows()]:
+                count, read = survey.documents_count, self.counts[name].read
+                yield ""
+                yield _printable(f"Fields of {name}, in {count:,} of {read:,} records:")
+                rows = [["FIELD", "TYPE", "VALUES", "SAMPLE"], *found]
+                widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+                yield from ("  ".join(["", *map(str.ljust, row, widths)]).rstrip() for row in rows)
+        yield ""
 
     def _table(self) -> Iterator[str]:
         rows = [["COLLECTION", "READ", "IMPORTED", "EXISTING", "EXPIRED", "REJECTED", "STORED"]]

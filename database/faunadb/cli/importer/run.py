@@ -8,21 +8,26 @@ import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Lock
 
 import click
+import msgspec
 
 from faunadb.cli.cluster_client import RequestRefused
 from faunadb.cli.connection import Connection
+from faunadb.cli.importer.archives import unpacked
+from faunadb.cli.importer.choices import Choices
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.fields import FieldSurvey
 from faunadb.cli.importer.files import list_files
+from faunadb.cli.importer.formats import RecordReader
 from faunadb.cli.importer.report import Progress, Report
 from faunadb.cli.importer.source import DataFile, Source, read_export, read_plain, read_schema
-from faunadb.cli.importer.splitting import Line, split_records
+from faunadb.cli.importer.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
@@ -30,13 +35,15 @@ from faunadb.fql.importing.messages import (
     RECORDS_MAX,
     BatchImport,
     BatchResult,
+    InvalidRecord,
     SchemaImport,
     SchemaResult,
 )
-from faunadb.fql.importing.records import exported_id
+from faunadb.fql.importing.records import RecordDecoder, exported_id
 
 BATCH_BYTES_MAX = 1024 * 1024  # A larger record is a batch of its own.
 LINE_BYTES_MAX = 8 * 1024 * 1024 - 64 * 1024  # The limit of a request, less room for the header.
+SURVEYED_PER_BATCH = 20  # after the first batch of a file that Fauna has exported
 INCOMPLETE = 3  # The exit status if records were rejected or the verification failed.
 _NUMBERS = re.compile(rb"[0-9]{1,19}")
 
@@ -47,6 +54,7 @@ class Options:
 
     source: str
     collection: str
+    choices: Choices
     schema: str
     no_schema: bool
     dry_run: bool
@@ -74,23 +82,27 @@ _Outcomes = list[tuple[Sequence[Line], BatchResult]]
 
 def run_import(connection: Connection, options: Options) -> int:
     """Import, print the summary and return the exit status. Raises `ImportFailed`."""
-    source = _read_source(options)
     with ExitStack() as resources:
+        source = _read_source(options, resources)
         target = resources.enter_context(closing(Target(connection, options.retry_s)))
         report = Report(options.rejects, resources, is_dry_run=options.dry_run)
         report.ignored, report.problems = source.ignored, list(source.problems)
+        report.warnings += source.warnings
         loader = _Loader(target, options, source, report)
         target.discover_members()
         loader.load()
+        report.problems += options.choices.unused_types(report.surveys)
         _verify(None if options.dry_run else target, source, report)
     for line in report.summary():
         click.echo(line)
     return INCOMPLETE if report.problems or report.rejected_count else 0
 
 
-def _read_source(options: Options) -> Source:
+def _read_source(options: Options, resources: ExitStack) -> Source:
     access = options.credentials_dir, options.store_ca_file
-    files = list_files(options.source, *access)
+    choices = options.choices
+    files = unpacked(list_files(options.source, *access), resources)
+    files = [replace(file, encoding=choices.encoding) for file in files]
     if Path(options.source).resolve() == options.rejects.resolve():
         raise ImportFailed("the source is the rejects file; choose another with --rejects")
     files = [file for file in files if len(files) == 1 or file.base_name != options.rejects.name]
@@ -98,13 +110,14 @@ def _read_source(options: Options) -> Source:
     if not with_schema:
         files = [file for file in files if not file.name.endswith(".fsl")]
     if options.collection:
-        source = read_plain(files, options.collection)
+        source = read_plain(files, options.collection, choices.times(), choices.missing)
     else:
         source = read_export(files, with_schema=with_schema)
     if options.schema:
         source.schema = read_schema(list_files(options.schema, *access))
         if not source.schema:
             raise ImportFailed(f"--schema {options.schema} has no .fsl files")
+    choices.check_collections(source.collections - {CREDENTIALS})
     return source
 
 
@@ -128,6 +141,7 @@ class _Loader:
                 "Correct a copy of the files and pass it with --schema."
             ) from None
         self._record(self._schema)
+        options.choices.check_references(self._schema.collections)
 
     def _import_schema(self, files: dict[str, str]) -> SchemaResult:
         names = tuple(sorted(self._collections))
@@ -147,7 +161,7 @@ class _Loader:
             pool = ThreadPoolExecutor(1 if self._options.dry_run else self._options.concurrency)
             stack.callback(pool.shutdown, cancel_futures=True)
             try:
-                for batch in _batches(self._source.data):
+                for batch in _batches(self._source.data, self._report.warnings):
                     # A credential is sent only when the outcome of every document is known.
                     is_credential = batch.data.collection == CREDENTIALS
                     while (
@@ -175,25 +189,51 @@ class _Loader:
             self._report.reject(batch.data, line, line.problem)
         while self._later_schemas:
             self._record(self._later_schemas.popleft())
+        if batch.data.collection != CREDENTIALS:
+            self._survey(batch, {id(line) for line in rejected})
         progress.advance(batch.done_bytes)
+
+    def _survey(self, batch: _Batch, rejected: set[int]) -> None:
+        """Decode the accepted records as the server did, and add their fields to the report."""
+        data, collections = batch.data, self._schema.collections
+        header = self._header(data, 0)
+        survey = self._report.surveys.setdefault(data.collection, FieldSurvey(data.collection))
+        survey.use_schema(collections)
+        survey.chosen |= {f".{path}" for path in header.types}
+        decoder = RecordDecoder(header, collections, lambda _coll, _name: 0)
+        is_complete = self._options.dry_run or header.types or data.format.kind != "export"
+        for line in batch.lines[: None if is_complete or not batch.first else SURVEYED_PER_BATCH]:
+            if id(line) not in rejected:
+                with suppress(InvalidRecord):
+                    survey.add(decoder.decode(line.text).fields)
+
+    def _header(self, data: DataFile, first: int) -> BatchImport:
+        """Return the header of the batch that follows the `first` records of a file."""
+        choices, import_id = self._options.choices, self._options.import_id
+        types, variant = choices.types_of(data.collection), choices.variant(data.collection)
+        return BatchImport(
+            data.collection,
+            f"{import_id}/{data.key}{variant}/{first}",
+            data.origin,
+            {name: kind for name, kind in data.columns.items() if name not in types},
+            file=f"{import_id}/{data.file.name}" if data.digest else "",
+            digest=data.digest and data.digest + variant,
+            types=types,
+            has_hashed_ids=data.format.kind == "mongodb",
+            missing=frozenset(choices.missing),
+            time_zone=choices.time_zone,
+            time_format=choices.time_format,
+        )
 
     def _send(self, batch: _Batch) -> _Outcomes:
         """Import a batch, in several requests if the server consumes only a part of it."""
         outcomes: _Outcomes = []
         data, sent = batch.data, 0
         while lines := batch.lines[sent:]:
-            key = f"{self._options.import_id}/{data.key}/{batch.first + sent}"
-            header = BatchImport(
-                data.collection,
-                key,
-                data.origin,
-                data.columns,
-                file=f"{self._options.import_id}/{data.file.name}" if data.digest else "",
-                digest=data.digest,
-                rejected_documents=self._rejected_in(lines)
-                if data.collection == CREDENTIALS
-                else {},
-            )
+            header = self._header(data, batch.first + sent)
+            if data.collection == CREDENTIALS:
+                rejected = self._rejected_in(lines)
+                header = msgspec.structs.replace(header, rejected_documents=rejected)
             result = self._evaluate(header, [line.text for line in lines])
             if result.missing_collections:
                 self._create_collections(result.missing_collections)
@@ -221,7 +261,8 @@ class _Loader:
                     f"{name} has changed since its rows were loaded into {header.collection}, and "
                     "loading it again would duplicate those without an ID. Put only the corrected "
                     "or new rows into a file with another name. To load every row anyway, pass a "
-                    "new --import-id."
+                    "new --import-id. Other values of --type, --missing, --encoding or the time "
+                    "options also count as a change. To apply them, delete the collection first."
                 ) from None
             if error.code != "invalid_request" or len(lines[0]) <= BATCH_BYTES_MAX:
                 raise
@@ -235,13 +276,13 @@ class _Loader:
             self._later_schemas.append(self._schema)
 
 
-def _batches(files: Sequence[DataFile]) -> Iterator[_Batch]:
+def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]:
     done_bytes = 0
     for data in files:
         first = size_bytes = 0
         lines: list[Line] = []
         unusable: list[Line] = []
-        for line, offset in _lines(data):
+        for line, offset in _lines(data, warnings):
             size_bytes += len(line.text)
             is_full = size_bytes > BATCH_BYTES_MAX or len(lines) + len(unusable) == RECORDS_MAX
             if is_full and (lines or unusable):
@@ -255,12 +296,17 @@ def _batches(files: Sequence[DataFile]) -> Iterator[_Batch]:
         yield _Batch(data, first, lines, unusable, done_bytes)
 
 
-def _lines(data: DataFile) -> Iterator[tuple[Line, Callable[[], int]]]:
+def _lines(data: DataFile, warnings: list[str]) -> Iterator[tuple[Line, Callable[[], int]]]:
     """Yield each record, with a function that returns how much of the file has been read."""
+    reader = RecordReader(data.file, data.format, data.collection)
     with data.file.open() as (content, offset):
-        has_pages = data.origin in ("snapshot", "query")
-        for line in split_records(content, data.file.suffix, has_pages=has_pages):
+        for line in reader.records(content):
             yield line, offset
+    if reader.has_next_page:
+        warnings.append(
+            f"The last page in {data.file.name} has an `after` cursor, so {data.collection} has "
+            "more documents. Make sure that you also import the following pages."
+        )
 
 
 def _verify(target: Target | None, source: Source, report: Report) -> None:

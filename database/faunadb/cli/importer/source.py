@@ -1,31 +1,33 @@
 """Recognition of what a source contains: data files, schema files and manifests.
 
 An export has its data in `**/collections/<Name>/`. Without such folders, every JSON file of
-exported documents is taken, as a script with a driver writes them. Manifests are optional. They
-reveal what is missing, and the names of collections whose folders had to be renamed.
+documents is taken, as a script with a driver or `mongoexport` writes them. Manifests are optional.
+They reveal what is missing, and the names of collections whose folders had to be renamed.
 """
 
 import hashlib
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import islice
-from typing import Any, Literal
+from typing import Any
 
 import msgspec
 
+from faunadb.cli.importer.columns import guess_columns, is_western_text
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.files import DAMAGE, SourceFile
-from faunadb.cli.importer.splitting import guess_columns, split_records
-from faunadb.fql.importing.messages import CREDENTIALS, Origin
-from faunadb.fql.importing.records import exported_collection
+from faunadb.cli.importer.foreign import collection_name
+from faunadb.cli.importer.formats import Format, describe, detect, unsupported_format
+from faunadb.cli.importer.splitting import split_records
+from faunadb.fql.importing.messages import CREDENTIALS, ColumnType, Origin
+from faunadb.fql.importing.notations import TimeReader
 from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.wire.exports import INCOMPLETE_FILE
 
 SMALL_FILE_BYTES_MAX = 8 * 1024 * 1024  # of a schema file or manifest
-SNIFFED_RECORDS_MAX = 100
+DESCRIBED_FILES_MAX = 3
 _JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
 _CSV_SUFFIXES = frozenset({"csv", "tsv"})
 _MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
@@ -44,7 +46,8 @@ class DataFile:
     collection: str
     origin: Origin
     key: str
-    columns: dict[str, Literal["Number", "Boolean"]] = field(default_factory=dict)
+    format: Format
+    columns: dict[str, ColumnType] = field(default_factory=dict)
     digest: str = ""
 
 
@@ -58,6 +61,7 @@ class Source:
     document_counts: dict[str, int] = field(default_factory=dict)
     ignored: list[str] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
 
 def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:
@@ -73,17 +77,16 @@ def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Sou
     manifests = []
     for file in candidates:
         if (name := _folder_collection(file)) is not None:
-            source.data.append(DataFile(file, name, "snapshot", file.base_name))
+            source.data.append(DataFile(file, name, "snapshot", file.base_name, Format("export")))
         elif _MANIFEST.fullmatch(file.base_name) and (manifest := _manifest(file)) is not None:
             manifests.append(manifest)
-        elif not has_folders and (name := _sniffed_collection(file)) is not None:
-            origin: Origin = "snapshot" if _FILE_NUMBER.search(_stem(file)) else "query"
-            source.data.append(DataFile(file, name, origin, file.base_name))
+        elif not has_folders and (found := _recognized(file)):
+            source.data += found
         else:
             source.ignored.append(file.name)
     if not (source.data or source.schema or manifests):
-        hint = "To load plain CSV or JSON Lines files, name their collection with --collection."
-        raise ImportFailed(f"the source has no exported documents and no .fsl files. {hint}")
+        raise _nothing_found(files, "exported documents and no .fsl files")
+    _require_one_database(source.data)
     source.data = _with_real_names(source.data, manifests)
     source.data.sort(key=lambda data: data.collection == CREDENTIALS)
     source.collections |= {data.collection for data in source.data}
@@ -92,10 +95,30 @@ def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Sou
     return source
 
 
+def _nothing_found(files: Sequence[SourceFile], expected: str) -> ImportFailed:
+    likely = sorted(files, key=lambda file: (file.suffix != "bson", -file.size_bytes))
+    found = [describe(file) for file in likely[:DESCRIBED_FILES_MAX]] or ["It has no files."]
+    return ImportFailed("\n".join([f"the source has no {expected}.", *found]))
+
+
+def _require_one_database(files: Sequence[DataFile]) -> None:
+    first: dict[str, str] = {}
+    for data in files:
+        if data.format.kind != "mongodb":
+            continue
+        if (other := first.setdefault(data.collection, data.file.name)) != data.file.name:
+            raise ImportFailed(
+                f"{other} and {data.file.name} would both become the collection "
+                f"{data.collection}. Import each database by itself, or rename one file."
+            )
+
+
 def _unread_data_files(files: Sequence[SourceFile], data: Sequence[DataFile]) -> Iterator[str]:
     """Yield a problem for each file that is named like a data file, unless it is a copy of one."""
     stems = {_stem(each.file) for each in data}
     for file in files:
+        if file.suffix == "bson" and _stem(file) not in stems:
+            yield describe(file)
         if (found := _NUMBERED_FILE.match(file.base_name)) and found[0] not in stems:
             yield (
                 f"The file {file.name} was not read. A data file must be in collections/NAME/ and "
@@ -103,25 +126,42 @@ def _unread_data_files(files: Sequence[SourceFile], data: Sequence[DataFile]) ->
             )
 
 
-def read_plain(files: Sequence[SourceFile], collection: str) -> Source:
-    """Take the CSV and JSON files as rows for `collection`. This reads each file once or twice."""
+def read_plain(
+    files: Sequence[SourceFile], collection: str, times: TimeReader, missing: Collection[str]
+) -> Source:
+    """Take the CSV and JSON files as records for `collection`. This reads each several times."""
     source = Source(collections={collection})
     for file in files:
-        if file.suffix not in _JSON_SUFFIXES | _CSV_SUFFIXES and len(files) > 1:
+        is_data = file.suffix in _JSON_SUFFIXES | _CSV_SUFFIXES and not _is_dump_metadata(file)
+        if not is_data and len(files) > 1:
             source.ignored.append(file.name)
-            continue
-        # Rows without IDs cannot be matched with documents, so only the same file is resumed.
-        digest = _digest(file)
-        key = f"{file.base_name}/{digest}"
-        if file.suffix in _CSV_SUFFIXES:
-            with file.open() as (content, _):
-                columns = guess_columns(split_records(content, file.suffix, has_pages=False))
-            source.data.append(DataFile(file, collection, "csv", key, columns, digest))
+        elif text := unsupported_format(file):
+            raise ImportFailed(text)
+        elif file.suffix in _CSV_SUFFIXES:
+            data = _plain_file(file, collection, "csv", Format("rows"))
+            if not file.encoding and is_western_text(file):
+                data = replace(data, file=replace(file, encoding="cp1252"))
+                source.warnings.append(
+                    f"{file.name} is not UTF-8, and was read as Windows-1252. If its letters are "
+                    "wrong, name its encoding with --encoding."
+                )
+            with data.file.open() as (content, _):
+                rows = split_records(content, file.suffix, has_pages=False)
+                source.data.append(replace(data, columns=guess_columns(rows, times, missing)))
+        elif (found := detect(file, has_collection=True)).kind in ("mongodb", "v4"):
+            source.data.append(DataFile(file, collection, "snapshot", file.base_name, found))
         else:
-            source.data.append(DataFile(file, collection, "json", key, digest=digest))
+            origin: Origin = "tagged" if found.kind == "tagged" else "json"
+            source.data.append(_plain_file(file, collection, origin, found))
     if not source.data:
-        raise ImportFailed("the source has no .csv, .tsv, .json, .jsonl or .ndjson files")
+        raise _nothing_found(files, ".csv, .tsv, .json, .jsonl or .ndjson files")
     return source
+
+
+def _plain_file(file: SourceFile, collection: str, origin: Origin, found: Format) -> DataFile:
+    # Rows without IDs cannot be matched with documents, so only the same file is resumed.
+    digest = _digest(file)
+    return DataFile(file, collection, origin, f"{file.base_name}/{digest}", found, digest=digest)
 
 
 def read_schema(files: Sequence[SourceFile]) -> dict[str, str]:
@@ -165,22 +205,26 @@ def _folder_collection(file: SourceFile) -> str | None:
     return None
 
 
-def _sniffed_collection(file: SourceFile) -> str | None:
-    """Return the collection of the first exported document in a file, or None if it has none."""
-    if file.suffix in _CSV_SUFFIXES:
-        return None
-    count = 0
-    with file.open() as (content, _):
-        for line in islice(
-            split_records(content, file.suffix, has_pages=True), SNIFFED_RECORDS_MAX
-        ):
-            count += 1
-            with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-                if name := exported_collection(msgspec.json.decode(line.text)):
-                    return name
+def _is_dump_metadata(file: SourceFile) -> bool:
+    return _stem(file).endswith(".metadata")
+
+
+def _recognized(file: SourceFile) -> list[DataFile]:
+    """Return a data file for each collection that has documents in `file`."""
+    if file.suffix in _CSV_SUFFIXES or _is_dump_metadata(file):
+        return []
+    found = detect(file, has_collection=False)
     is_numbered = _FILE_NUMBER.search(_stem(file)) is not None
     name = _FILE_NUMBER.sub("", _stem(file))
-    return name if (is_numbered or not count) and is_legacy_name(name) else None
+    if found.kind == "mongodb":
+        names: Sequence[str] = [collection_name(name)]
+    elif not (names := found.collections):
+        with file.open() as (content, _):
+            is_empty = next(split_records(content, file.suffix, has_pages=True), None) is None
+        found = Format("export")
+        names = [name] if (is_numbered or is_empty) and is_legacy_name(name) else []
+    origin: Origin = "query" if found.kind == "export" and not is_numbered else "snapshot"
+    return [DataFile(file, each, origin, file.base_name, found) for each in names]
 
 
 def _manifest(file: SourceFile) -> dict[str, Any] | None:
@@ -189,7 +233,7 @@ def _manifest(file: SourceFile) -> dict[str, Any] | None:
         return None
     with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError, *DAMAGE):
         found = msgspec.json.decode(_read_small(file), type=dict[str, Any])
-        return None if "coll" in found or "data" in found else found
+        return None if found.keys() & {"coll", "data", "_id"} else found
     return None
 
 

@@ -7,9 +7,9 @@ rejected alone and with its line number, which a streaming parser would not allo
 import csv
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import chain
-from typing import BinaryIO, Literal, NamedTuple
+from typing import BinaryIO, NamedTuple
 
 import msgspec
 
@@ -25,7 +25,7 @@ _SCALAR = re.compile(rb'[^",\[\]{}\n]*(?:%b[^",\[\]{}\n]*)*' % _STRING)
 _SEPARATORS = re.compile(rb"[\s,]*")
 _PAGE = re.compile(rb'\{\s*"data"\s*:\s*\[')
 _LOOKAHEAD_BYTES = 1024
-_NUMBER = re.compile(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]+)?([eE][+-]?[0-9]{1,2})?")
+_CURSOR = re.compile(rb'"after"\s*:\s*["\[]')
 _OPENING, _QUOTE = b"[{", ord('"')
 
 
@@ -33,26 +33,37 @@ class Line(NamedTuple):
     """One record as a line of JSON, and the line on which it starts in its file.
 
     With a `problem`, `text` is whatever was found there, and the record must be rejected.
+    `original` is the record in the file, if `text` is a translation of it.
     """
 
     number: int
     text: bytes
     problem: str = ""
+    original: bytes = b""
 
 
 class _Unreadable(Exception):
     """The rest of a file cannot be split into records."""
 
 
-def split_records(content: BinaryIO, suffix: str, *, has_pages: bool) -> Iterator[Line]:
-    """Yield the records of a file. With `has_pages`, `{"data": [...]}` stands for its elements."""
+def split_records(
+    content: BinaryIO,
+    suffix: str,
+    *,
+    has_pages: bool,
+    on_page: Callable[[bool], None] = lambda _: None,
+) -> Iterator[Line]:
+    """Yield the records of a file. With `has_pages`, `{"data": [...]}` stands for its elements.
+
+    `on_page` is called after each page, with whether it has a cursor for another one.
+    """
     splitter: _Lines | _Values | _Rows
     if suffix in ("csv", "tsv"):
         splitter = _Rows(content, prefers_tabs=suffix == "tsv")
     elif suffix in ("jsonl", "ndjson"):
         splitter = _Lines(content)
     else:
-        splitter = _Values(content, has_pages=has_pages)
+        splitter = _Values(content, on_page, has_pages=has_pages)
     try:
         yield from splitter.records()
     except (_Unreadable, *DAMAGE) as error:
@@ -84,8 +95,10 @@ class _Lines:
 class _Values:
     """The elements of JSON arrays, or a sequence of objects. `line` is that of `_start`."""
 
-    def __init__(self, content: BinaryIO, *, has_pages: bool) -> None:
-        self._content, self._has_pages = content, has_pages
+    def __init__(
+        self, content: BinaryIO, on_page: Callable[[bool], None], *, has_pages: bool
+    ) -> None:
+        self._content, self._on_page, self._has_pages = content, on_page, has_pages
         self._buffer, self._start, self.line = b"", 0, 1
         self._damage: Exception | None = None
 
@@ -111,7 +124,7 @@ class _Values:
         if has_pages and (page := _PAGE.match(self._buffer, self._start)):
             self._take(page.end() - self._start)
             yield from self._elements(has_pages=False)
-            self._take(self._container_length(depth=1))
+            self._on_page(bool(_CURSOR.search(self._take(self._container_length(depth=1)))))
             return
         is_container = self._buffer[self._start] in _OPENING
         length = self._container_length(depth=0) if is_container else self._scalar_length()
@@ -198,7 +211,7 @@ class _Rows:
         lines = self._lines()
         header = next(lines, "")
         has_tabs = self._prefers_tabs and "\t" in header
-        delimiter = "\t" if has_tabs else max(",;\t", key=header.count)
+        delimiter = "\t" if has_tabs else max(",;\t|", key=header.count)
         reader = csv.reader(chain([header], lines), delimiter=delimiter, strict=True)
         names: list[str] = []
         while True:
@@ -222,7 +235,9 @@ class _Rows:
             try:
                 return Line(self.line, msgspec.json.encode(dict(zip(names, cells, strict=True))))
             except UnicodeEncodeError:
-                problem = "the row is not valid UTF-8"
+                problem = (
+                    "the row is not valid UTF-8; name the encoding of the file with --encoding"
+                )
         return Line(self.line, self.unfinished(), problem)
 
     def _lines(self) -> Iterator[str]:
@@ -236,32 +251,10 @@ class _Rows:
 
 
 def _column_names(cells: list[str], problem: str) -> list[str]:
-    names = [cell.strip() for cell in cells]
-    if (
-        problem
-        or not all(names)
-        or len(set(names)) < len(names)
-        or not "".join(names).isprintable()
-    ):
+    names = [cell.strip() or f"column_{number}" for number, cell in enumerate(cells, 1)]
+    if problem or len(set(names)) < len(names) or not "".join(names).isprintable():
         raise ImportFailed(
-            "the first row of a CSV file must give each column a name of its own, in UTF-8, "
-            f"but it is {','.join(cells)[:200]!a}"
+            "the first row of a CSV file must give each column a name of its own, in UTF-8 or "
+            f"the --encoding, but it is {','.join(cells)[:200]!a}"
         )
     return names
-
-
-def guess_columns(rows: Iterator[Line]) -> dict[str, Literal["Number", "Boolean"]]:
-    """Return the CSV columns in which every cell that is not empty is a number, or a boolean.
-
-    A number with a leading zero, such as a postal code, makes its column a string.
-    """
-    kinds: dict[str, Literal["Number", "Boolean"]] = {}
-    strings: set[str] = set()
-    for row in rows:
-        for name, text in () if row.problem else msgspec.json.decode(row.text).items():
-            if text and name not in strings:
-                is_boolean = text.lower() in ("true", "false")
-                kind = kinds.setdefault(name, "Boolean" if is_boolean else "Number")
-                if not (is_boolean if kind == "Boolean" else _NUMBER.fullmatch(text)):
-                    strings.add(name)
-    return {name: kind for name, kind in kinds.items() if name not in strings}

@@ -5,12 +5,13 @@ line of a batch is one record, and the position of a record counts those lines f
 """
 
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 PATH = "/import/1"
 RECORDS_MAX = 1000  # per batch
+TYPES_MAX = 200  # per batch
 EXAMPLES_MAX = 5  # per note
 NOTES_MAX = 200  # Further notes are merged by kind and lose their subject.
 CREDENTIALS = "Credential"
@@ -18,7 +19,9 @@ FILE_CHANGED = "file_changed"  # an error code
 
 # "snapshot" and "query" records are exported documents in any format, and those of "query" may
 # include computed fields. "json" and "csv" records are plain rows, and those of "csv" hold strings.
-Origin = Literal["snapshot", "query", "json", "csv"]
+# "tagged" records are plain rows whose values are in the tagged format.
+Origin = Literal["snapshot", "query", "json", "csv", "tagged"]
+ColumnType = Literal["Number", "Boolean", "Time", "Date"]
 
 
 class SchemaImport(msgspec.Struct, frozen=True, tag_field="action", tag="schema"):
@@ -40,15 +43,24 @@ class BatchImport(msgspec.Struct, frozen=True, tag_field="action", tag="document
       generated ID, such rows are refused for the same `file` with another `digest`.
     - `rejected_documents` has IDs by collection. Credentials for them are rejected, because another
       document may have the ID.
+    - `types` has the type to convert each field to, by a path such as `a.b`. With `has_hashed_ids`,
+      a value that becomes a reference is the `_id` of a MongoDB document.
+    - `missing` are the CSV cells that stand for a missing value in every column.
+    - `time_zone` and `time_format` are the arguments of `TimeReader`.
     """
 
     collection: str
     key: str
     origin: Origin = "snapshot"
-    columns: dict[str, Literal["Number", "Boolean"]] = {}
+    columns: dict[str, ColumnType] = {}
     file: str = ""
     digest: str = ""
     rejected_documents: dict[str, frozenset[int]] = {}
+    types: Annotated[dict[str, str], msgspec.Meta(max_length=TYPES_MAX)] = {}
+    has_hashed_ids: bool = False
+    missing: frozenset[str] = frozenset()
+    time_zone: str = ""
+    time_format: str = ""
 
 
 class NoteKind(StrEnum):
@@ -71,6 +83,7 @@ class NoteKind(StrEnum):
     KEPT_OBJECT = "kept_object"
     INEXACT_NUMBER = "inexact_number"
     NOT_METADATA = "not_metadata"
+    MISSING_VALUE = "missing_value"
 
 
 class Note(msgspec.Struct):

@@ -9,14 +9,17 @@ The format of an exported document is recognized by its `coll`:
 `faunadb import --dry-run` runs this module on the client.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from typing import Any
 
 import msgspec
 
+from faunadb.errors import QueryError
 from faunadb.fql.auth.passwords import unusable_hash_reason
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.documents.type_conversion import to_field_type
+from faunadb.fql.importing.conversions import Conversions
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     BatchImport,
@@ -24,6 +27,7 @@ from faunadb.fql.importing.messages import (
     InvalidRecord,
     NoteKind,
 )
+from faunadb.fql.importing.notations import MISSING, TimeReader
 from faunadb.fql.importing.values import (
     DELETED_COLLECTION_ID,
     UNDECLARED,
@@ -99,7 +103,13 @@ class RecordDecoder:
             for name, ids in batch.rejected_documents.items()
             if name in collections
         }
-        self.values = ValueDecoder(collections, find_definition)
+        try:
+            times = TimeReader(batch.time_zone, batch.time_format)
+        except ValueError as error:
+            message = f"On the server, {error}. Install the Python package tzdata there."
+            raise QueryError("invalid_request", message) from None
+        self.values = ValueDecoder(collections, find_definition, times)
+        self._conversions = Conversions(batch, self.values)
 
     def _resolve(self, name: str) -> int:
         for candidate in (name, name.removeprefix("Null")):
@@ -115,14 +125,18 @@ class RecordDecoder:
             if type(json) is not dict:
                 raise InvalidRecord("the record is not a JSON object")
             origin = self._batch.origin
-            is_exported = origin == "json" and "ts" in json and exported_collection(json)
+            is_exported = (
+                origin in ("json", "tagged") and "ts" in json and exported_collection(json)
+            )
             if origin in ("snapshot", "query") or is_exported:
                 return self._exported(json if len(json) > 1 else _unwrapped(json))
-            return self._row(json)
+            record = self._row(json)
+            self._conversions.apply(record.fields)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise InvalidRecord(f"invalid JSON: {error}") from None
         except RecursionError:
             raise InvalidRecord("the record is nested too deeply") from None
+        return record
 
     def _exported(self, json: Any) -> Record:
         coll = json.pop("coll", None) if type(json) is dict else None
@@ -146,6 +160,7 @@ class RecordDecoder:
             fields = self.values.tagged_fields(_with_own_fields(json), "")
         else:
             fields = self._untagged(_with_own_fields(json))
+        self._conversions.apply(fields)
         if self._members and not admits(self._type, fields):
             wrong = self._wrong_fields(fields)
             self.values.notes += [(NoteKind.WRONG_TYPE, f".{name}") for name in wrong]
@@ -219,20 +234,39 @@ class RecordDecoder:
             del json["ttl"]
         elif given not in (None, ""):
             self.values.notes.append((NoteKind.NOT_METADATA, "ttl"))
-        if self._batch.origin == "json":
-            nulls = {name: None for name, value in json.items() if value is None}
-            return Record(doc_id, self._untagged(json) | nulls, ttl, None, is_exported=False)
+        if self._batch.origin == "csv":
+            return Record(doc_id, self._cells(json), ttl, None, is_exported=False)
+        nulls = {name: None for name, value in json.items() if value is None}
+        is_tagged = self._batch.origin == "tagged"
+        fields = self.values.tagged_fields(json, "") if is_tagged else self._untagged(json)
+        return Record(doc_id, fields | nulls, ttl, None, is_exported=False)
+
+    def _cells(self, json: dict[str, Any]) -> Fields:
         fields: Fields = {}
         for name, text in json.items():
             if type(text) is not str:
                 raise InvalidRecord("the cells of a CSV row must be strings")
+            if not text and not self._requires_string(name):
+                continue
+            if text and self._is_missing(name, text):
+                self.values.notes.append((NoteKind.MISSING_VALUE, f".{name}"))
+                continue
             expected = self._members.get(name) or self._columns.get(name, UNDECLARED)
-            if text and expected is self._columns.get(name):
+            if expected is self._columns.get(name):
                 guess = f".{name} as {self._batch.columns[name]}"
                 self.values.notes.append((NoteKind.GUESSED_TYPE, guess))
-            if text or self._requires_string(name):
-                fields[name] = self.values.cell(text, expected, f".{name}")
-        return Record(doc_id, fields, ttl, None, is_exported=False)
+            fields[name] = self.values.cell(text, expected, f".{name}")
+        return fields
+
+    def _is_missing(self, name: str, text: str) -> bool:
+        """Return whether a cell such as "NA" stands for a missing value in its column."""
+        if text in self._batch.missing:
+            return True
+        if text.strip().lower() not in MISSING:
+            return False
+        if (declared := self._type.fields.get(name)) is None:
+            return name in self._columns
+        return not admits(declared, text) and not (text == "NaN" and admits(declared, math.nan))
 
     def _requires_string(self, name: str) -> bool:
         """Return whether an empty cell is an empty string, as opposed to a missing field."""

@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.importing.messages import CollectionShape, InvalidRecord, NoteKind
+from faunadb.fql.importing.notations import BOOLEANS, TimeReader
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS
@@ -39,7 +40,7 @@ from faunadb.model.field_types import (
     admits,
 )
 from faunadb.model.schema import USER_COLLECTION_MAX
-from faunadb.model.values import LONG_MAX, LONG_MIN, Ref, Uuid, Value
+from faunadb.model.values import LONG_MAX, LONG_MIN, Date, Ref, Uuid, Value
 
 # No collection ever has this ID, so a reference to it behaves like one into a deleted collection.
 DELETED_COLLECTION_ID = USER_COLLECTION_MAX + 1
@@ -52,7 +53,6 @@ _UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _DELETED = re.compile(r"(Collection\.)?Deleted_*")
 _INTEGERS = frozenset({"Int", "Long", "Number"})
 _DOUBLES = frozenset({"Double", "Float", "Number"})
-_BOOLEANS = {"true": True, "false": False}
 
 
 def _decode_long(text: str) -> int:
@@ -139,7 +139,9 @@ class ValueDecoder:
         self,
         collections: Mapping[str, CollectionShape],
         find_definition: Callable[[int, str], int | None],
+        times: TimeReader,
     ) -> None:
+        self._times = times
         self._collections, self._find_definition = collections, find_definition
         self.notes: list[tuple[NoteKind, str]] = []
         self.missing_collections: set[str] = set()
@@ -255,9 +257,17 @@ class ValueDecoder:
             return value
         if expected.is_any and text[4:5] == "-" and _TIME_OR_DATE.fullmatch(text):
             self.notes.append((NoteKind.KEPT_STRING, path))
+        if not may_be_string and expected.text_types and (time := self._time(text, expected)):
+            return time
         if not may_be_string and text in NON_FINITE_DOUBLES and _DOUBLES & expected.scalars:
             return float(text)
         return text
+
+    def _time(self, text: str, expected: Expected) -> Value:
+        """Return a time or date in another notation than that of exports, or None."""
+        if "Date" in expected.scalars and isinstance(date := self._times.read(text.strip()), Date):
+            return date
+        return self._times.read_time(text.strip()) if "Time" in expected.scalars else None
 
     def _array(self, json: list[Any], expected: Expected, path: str) -> Value:
         inner = f"{path[:_PATH_CHARACTERS_MAX]}[]"
@@ -343,14 +353,15 @@ class ValueDecoder:
         scalars = expected.scalars
         if expected.is_any or "String" in scalars or text in expected.literals:
             return self._string(text, expected, path)
-        if "Boolean" in scalars and text.lower() in _BOOLEANS:
-            return _BOOLEANS[text.lower()]
+        bare = text.strip()
         if len(expected.collections) == 1 and (doc_id := parse_id(text)) is not None:
             return Ref(next(iter(expected.collections)), doc_id)
-        if not _INTEGERS.isdisjoint(scalars) and (number := _parsed("@long", text)) is not None:
+        if not _INTEGERS.isdisjoint(scalars) and (number := _parsed("@long", bare)) is not None:
             return number
-        if not _DOUBLES.isdisjoint(scalars) and (number := _parsed("@double", text)) is not None:
+        if not _DOUBLES.isdisjoint(scalars) and (number := _parsed("@double", bare)) is not None:
             return number
+        if "Boolean" in scalars and bare.lower() in BOOLEANS:
+            return BOOLEANS[bare.lower()]
         if expected.arrays or expected.objects or expected.collections or expected.literals:
             with suppress(msgspec.DecodeError):
                 return self.untagged(msgspec.json.decode(text), expected, path)

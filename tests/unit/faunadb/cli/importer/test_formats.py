@@ -178,7 +178,7 @@ def test_simple_format_without_types_reports_each_guess(importer, folder):
         "guessed type: .either as Time",
     ):
         assert text in result.stdout
-    assert ".plain" not in result.stdout
+    assert "in .plain" not in result.stdout
 
 
 def test_script_format_without_types_reports_bytes_and_large_numbers(importer, folder):

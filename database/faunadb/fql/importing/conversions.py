@@ -1,0 +1,80 @@
+"""Conversion of decoded fields to the types that the user has chosen with `--type`."""
+
+from typing import Any
+
+import msgspec
+
+from faunadb.fql.importing.messages import BatchImport, InvalidRecord
+from faunadb.fql.importing.notations import MISSING, id_of_key
+from faunadb.fql.importing.values import Expected, ValueDecoder
+from faunadb.model.field_types import Scalar, admits
+from faunadb.model.times import format_date, format_time
+from faunadb.model.values import Date, Ref, Time, Uuid, Value
+
+SCALAR_TYPES = ("String", "Number", "Int", "Long", "Double", "Boolean", "Time", "Date")
+_EXPECTED = {name: Expected(Scalar(name)) for name in SCALAR_TYPES}
+
+
+def referenced_collection(type_name: str) -> str | None:
+    """Return `C` for `Ref<C>`, and None for any other type."""
+    return type_name[4:-1] if type_name.startswith("Ref<") and type_name.endswith(">") else None
+
+
+def value_text(value: Value) -> str:
+    """Return a value as a CSV file would have it."""
+    match value:
+        case str():
+            return value
+        case Time():
+            return format_time(value)
+        case Date():
+            return format_date(value)
+        case Uuid():
+            return value.text
+        case Ref():
+            return str(value.id)
+    return msgspec.json.encode(value, enc_hook=value_text).decode()
+
+
+class Conversions:
+    """Applies the `types` of a batch. A path that reaches an array applies to its elements."""
+
+    def __init__(self, batch: BatchImport, values: ValueDecoder) -> None:
+        self._batch, self._values = batch, values
+
+    def apply(self, fields: dict[str, Value]) -> None:
+        """Convert `fields` in place. Raises `InvalidRecord`."""
+        for path, type_name in self._batch.types.items():
+            self._within(fields, path, f".{path}", type_name)
+
+    def _within(self, value: Any, rest: str, path: str, type_name: str) -> Any:
+        if type(value) is list:
+            return [self._within(item, rest, path, type_name) for item in value]
+        if not rest:
+            return None if value is None else self._converted(value, path, type_name)
+        if type(value) is dict:
+            name, _, rest = (rest, "", "") if rest in value else rest.partition(".")
+            if value.get(name) is not None:
+                value[name] = self._within(value[name], rest, path, type_name)
+                if value[name] is None:
+                    del value[name]
+        return value
+
+    def _converted(self, value: Value, path: str, type_name: str) -> Value:
+        text = value_text(value)
+        if type_name == "String":
+            return text
+        if type(value) is float and value.is_integer():
+            text = str(int(value))
+        if type(value) is str and text.strip().lower() in MISSING:
+            return None
+        if (coll := referenced_collection(type_name)) is not None:
+            doc_id = str(id_of_key(text)) if self._batch.has_hashed_ids else text
+            return self._values.tagged({"@ref": {"id": doc_id, "coll": {"@mod": coll}}}, path)
+        if type_name not in _EXPECTED:
+            raise InvalidRecord(f"`{path}`: {type_name[:40]!r} is not a type for a conversion")
+        if type_name == "Double" or not admits(Scalar(type_name), value):
+            value = self._values.cell(text, _EXPECTED[type_name], path)
+        if not admits(Scalar(type_name), value):
+            raise InvalidRecord(f"`{path}`: {text[:40]!r} cannot be converted to {type_name}")
+        return value
