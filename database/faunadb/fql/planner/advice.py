@@ -1,10 +1,12 @@
 """The definition of an index that would serve a set, for the hint `missing_index`. It is pure."""
 
-import json
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
+from faunadb.fql.fsl.index_text import index_text
 from faunadb.fql.planner.choice import Between, Constraint, OneOf, choose
-from faunadb.model.schema import IndexDefinition, IndexStatus, IndexValue, Path
+from faunadb.model.schema import IndexDefinition, IndexStatus, IndexValue
 
 
 def missing_index(
@@ -25,14 +27,4 @@ def missing_index(
     name = "by" + "".join(w[0].upper() + w[1:] for w in words if w.isidentifier() and w.isascii())
     while any(name == one.name for one in existing) or name == "byId":
         name += "2"
-    parts = [f"terms [{', '.join(map(_path, terms))}]"] if terms else []
-    texts = [f"desc({_path(one.path)})" if one.descending else _path(one.path) for one in values]
-    parts += [f"values [{', '.join(texts)}]"] if values else []
-    return f"index {name} {{ {'; '.join(parts)} }}"
-
-
-def _path(path: Path) -> str:
-    names = map(str, path.parts)
-    text = "".join(f".{name}" if name.isidentifier() else f"[{json.dumps(name)}]" for name in names)
-    text = "." + text.removeprefix(".")
-    return f"mva({text})" if path.mva else text
+    return index_text(replace(index, name=name))
