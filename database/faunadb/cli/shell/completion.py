@@ -47,6 +47,11 @@ class _Value:
         return _Value(name, self.element if keeps_element else argument)
 
 
+def _first_overload(signature: str) -> str:
+    """Shorten `((a) => T) & ((a, b) => T)` to `(a) => T`."""
+    return re.sub(r"\((\(.*?)\) & \(\(.*", r"\1", signature, count=1)
+
+
 class FqlCompleter(Completer):
     """`load` returns the database's environment, or None to offer only the standard library."""
 
@@ -70,7 +75,7 @@ class FqlCompleter(Completer):
             return []
         names = _candidates(tokens, self._load() or _standard_library())
         return [
-            Completion(name, -len(word), display_meta=escape(signature))
+            Completion(name, -len(word), display_meta=escape(_first_overload(signature)))
             for name, signature in sorted(names.items())
             if name.startswith(word) and _NAME.fullmatch(name)
         ]

@@ -16,7 +16,7 @@ from string import Template
 from faunadb.cache import memoized, text_bytes
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.fql.stdlib import STANDARD_LIBRARY
-from faunadb.model.schema import CollectionDefinition
+from faunadb.model.schema import CollectionDefinition, ComputedField, FieldDefinition, Path
 
 assert STANDARD_LIBRARY  # Importing the library fills `DECLARATIONS`.
 
@@ -105,7 +105,7 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
     """Return the lookup method of each index of `coll`, using `name` as the document type."""
     found: dict[str, tuple[str, ...]] = {}
     for index in coll.indexes:
-        terms = [f"term{number}: Any" for number in range(1, len(index.terms) + 1)]
+        terms = [_parameter(coll, path, number) for number, path in enumerate(index.terms, 1)]
         overloads = (terms, [*terms, "range: { *: Any }"])
         if index.text is not None:
             overloads = (["text: String"], ["text: String", "options: { prefix: Boolean }"])
@@ -114,6 +114,15 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
         )
     found.pop("", None)
     return found
+
+
+def _parameter(coll: CollectionDefinition, term: Path, number: int) -> str:
+    """Name an index term after its field, with the field's type if it is declared."""
+    name, kind = str(term.parts[-1]), "Any"
+    if len(term.parts) == 1 and not term.mva:
+        fields: list[FieldDefinition | ComputedField] = [*coll.fields, *coll.computed_fields]
+        kind = next((field.signature for field in fields if field.name == name), None) or kind
+    return f"{name if name.isidentifier() else f'term{number}'}: {kind}"
 
 
 @memoized(_members_bytes)

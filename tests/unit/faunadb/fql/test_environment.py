@@ -19,7 +19,7 @@ def test_collection_is_a_global_with_collection_and_document_types() -> None:
     env = environment(database.schema())
 
     assert "PCollection" == env["globals"]["P"]
-    overloads = ("((term1: Any) => Set<P>)", "((term1: Any, range: { *: Any }) => Set<P>)")
+    overloads = ("((a: Int) => Set<P>)", "((a: Int, range: { *: Any }) => Set<P>)")
     assert " & ".join(overloads) == env["types"]["PCollection"]["fields"]["byA"]
     assert "Int" == env["types"]["P"]["fields"]["a"]
 
@@ -37,7 +37,7 @@ def test_collection_and_function_aliases_are_globals() -> None:
 
     assert ["PCollection", "SumsCollection"] == [names["P"], names["Sums"]]
     assert names["f"] == names["g"]
-    assert "((term1: Any) => Set<Sums>)" == types["SumsCollection"]["fields"]["i"].split(" & ")[0]
+    assert "((n: Any) => Set<Sums>)" == types["SumsCollection"]["fields"]["i"].split(" & ")[0]
     assert "() => NullSums" == types["Sums"]["fields"]["delete"]
 
 
