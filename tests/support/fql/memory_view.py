@@ -338,7 +338,7 @@ class MemoryView:
     def staging(self) -> NoReturn:
         raise AssertionError("the fake store does not support staged schemas")
 
-    discard_staged = stage_collection = staging
+    discard_staged = stage_collection = documents_indexed = staging
 
     def delete_definition(self, coll: int, doc_id: int) -> None:
         self.writes[coll, doc_id] = None

@@ -1,6 +1,6 @@
 """The schema endpoints under `/schema/1/`.
 
-    GET  files, files/{name}, staged/status
+    GET  files, files/{name}, indexes, staged/status
     POST update, validate, diff, staged/commit, staged/abandon
     GET, POST, DELETE items/{collections, functions, roles, access_providers}[/{name}]
 
@@ -36,6 +36,7 @@ _ITEM = re.compile(r"items/([^/]+)(/(.+))?")
 _ITEM_ACTIONS = {"GET": "item", "POST": "put", "DELETE": "delete"}
 _ITEM_CHECKS = {"POST": "check", "DELETE": "check_delete"}
 _STATUS = frozenset({"status", "staged/status"})
+_GETS = _STATUS | {"files", "indexes"}
 _HEAD_BYTES_MAX = 4096
 _DIFFS = frozenset(("semantic", "summary", "textual"))
 _BOUNDARY = re.compile(r'boundary="?([^";]+)"?', re.IGNORECASE)
@@ -94,9 +95,7 @@ def parse_schema_request(
         return _parse_item_request(method, item[1], unquote(item[3] or ""), options, body)
     name = unquote(endpoint.removeprefix("files/")) if endpoint.startswith("files/") else ""
     staged_action = _STAGED_ACTION.fullmatch(endpoint)
-    if not (
-        endpoint in _POSTS or staged_action or endpoint in _STATUS or endpoint == "files" or name
-    ):
+    if not (endpoint in _POSTS or endpoint in _GETS or staged_action or name):
         raise SchemaRequestError(404, "Not found")
     if method != ("POST" if endpoint in _POSTS or staged_action else "GET"):
         raise SchemaRequestError(405, "Method not allowed")
@@ -107,7 +106,9 @@ def parse_schema_request(
     if endpoint in _STATUS:
         return SchemaRequest("status", version=version, diff=style, details=details)
     if endpoint not in _POSTS:
-        return SchemaRequest("file" if name else "files", name=name, version=version, staged=staged)
+        return SchemaRequest(
+            "file" if name else endpoint, name=name, version=version, staged=staged
+        )
     return SchemaRequest(
         endpoint,
         files=multipart(headers.get("content-type", ""), body),

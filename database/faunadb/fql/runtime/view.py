@@ -172,6 +172,10 @@ class Catalog(Protocol):
         """Remove the staged definitions of all collections."""
         ...
 
+    def documents_indexed(self, index: int) -> int:
+        """Return the number of documents that the running build of an index has read."""
+        ...
+
 
 class View(Protocol):
     """The database at `snapshot_ts` plus the writes of the current query.

@@ -34,6 +34,7 @@ from faunadb.fql.schema_api.apply import apply_files, store_files
 from faunadb.fql.schema_api.data_loss import find_data_loss
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
+from faunadb.fql.schema_api.indexes import list_indexes
 from faunadb.fql.schema_api.items import KINDS, get_item, with_item, without_item
 from faunadb.fql.schema_api.staging import (
     Rename,
@@ -59,8 +60,8 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
 
     `action` is one of the following:
 
-    - For all files: files, file, status, diff (or its synonym validate), update, commit, abandon
-      and environment.
+    - For all files: files, file, status, diff (or its synonym validate), update, commit, abandon,
+      indexes and environment.
     - For one item: item, put and delete, or check and check_delete, which return the diff and
       change nothing. `kind` is a key of `items.KINDS`, and the only entry of `files` is the FSL
       snippet.
@@ -127,6 +128,8 @@ def handle_schema_request(
     if request.action in ("commit", "abandon"):
         (commit if request.action == "commit" else abandon)(rt)
         return SchemaResponse(200, {}, changed=True)
+    if request.action == "indexes":
+        return SchemaResponse(200, {"indexes": list_indexes(rt)})
     if request.action == "status":
         return SchemaResponse(200, _status(rt, request.diff))
     files = staged_files(rt) if request.staged and rt.schema.is_staged else current_files(rt)

@@ -25,7 +25,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Value, nested_values
 from faunadb.store.catalog.databases import allocate_database_number
-from faunadb.store.catalog.index_builds import save_build_position
+from faunadb.store.catalog.index_builds import BuildPosition, save_build_position
 from faunadb.store.documents import decode_document
 from faunadb.store.horizon import history_floor
 from faunadb.store.indexes.entries import Compute, Entry, IndexContext, compute_entries
@@ -92,7 +92,7 @@ def prepare_collection(
         status = IndexStatus.COMPLETE if is_small else IndexStatus.BUILDING
         backing[shape.key] = new_backing(shape, number, status)
         if not is_small:
-            save_build_position(buffer, number, 0)
+            save_build_position(buffer, number, BuildPosition())
     if steps and not staging:
         reusable.check_unique_constraints(shapes(data), backing)
     prepared: Fields = {**data, BACKING: list(backing.values())}

@@ -27,6 +27,7 @@ from faunadb.model.schema import (
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
 from faunadb.store.catalog.definitions import bump_schema_version, stored_collection
 from faunadb.store.catalog.index_builds import (
+    BuildPosition,
     BuildStep,
     build_position,
     end_build,
@@ -95,7 +96,8 @@ def _index_batch(
     index: IndexDefinition,
     is_late: Callable[[], bool],
 ) -> IndexStatus:
-    first = keys.document_prefix(buffer.scope, coll.id, build_position(buffer, index.id))
+    place, documents = build_position(buffer, index.id)
+    first = keys.document_prefix(buffer.scope, coll.id, place)
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
     counter = _BytesRead()
     rows = DocumentRows(mvcc.newest_pairs(buffer.reader, first, end, buffer.ts), coll, counter)
@@ -108,10 +110,11 @@ def _index_batch(
             or buffer.bytes_written >= STEP_BYTES_MAX
             or is_late()
         ):
-            save_build_position(buffer, index.id, doc_id)
+            save_build_position(buffer, index.id, BuildPosition(doc_id, documents))
             return IndexStatus.BUILDING
         if row[1][0] != mvcc.LIVE and not mvcc.is_live(row[1], buffer.ts):
             continue
+        documents += 1
         try:
             buffer.write(entries_of(doc_id, row).items())
         except (QueryError, RecursionError) as error:

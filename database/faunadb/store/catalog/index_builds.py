@@ -1,6 +1,7 @@
 """The queue of pending index builds and the position that each has reached.
 
-    (ROOT, INTERNAL, database << 32 | index)    {"place": the next document ID to index}
+    (ROOT, INTERNAL, database << 32 | index)    {"place": the next document ID to index,
+                                                 "documents": the number indexed so far}
 
 The builds of all databases are stored in the root database, so the leader finds them with one scan.
 """
@@ -37,6 +38,13 @@ class PendingBuild(NamedTuple):
     step: BuildStep
 
 
+class BuildPosition(NamedTuple):
+    """The document ID at which a build continues, and the number of documents that it has read."""
+
+    place: int = 0
+    documents: int = 0
+
+
 class BuildScanner:
     """A scan of the queue in slices, which starts again when it has reached the end."""
 
@@ -63,17 +71,16 @@ class BuildScanner:
         return found
 
 
-def build_position(buffer: Buffer, index: int) -> int:
-    """Return the document ID at which the build of `index` in the buffer's database continues."""
+def build_position(buffer: Buffer, index: int) -> BuildPosition:
+    """Return the position at which the build of `index` in the buffer's database continues."""
     found = buffer.visible(_build_prefix(buffer.scope, index))
-    position = 0 if found is None else mvcc.decode_fields(found.raw, found.ts)["place"]
-    assert isinstance(position, int)
-    return position
+    fields = {} if found is None else mvcc.decode_fields(found.raw, found.ts)
+    return BuildPosition(**msgspec.convert(fields, dict[str, int]))
 
 
-def save_build_position(buffer: Buffer, index: int, doc_id: int) -> None:
-    """Queue the build of `index`, or update it, to continue at `doc_id`."""
-    raw = mvcc.encode_version({"place": doc_id}, None)
+def save_build_position(buffer: Buffer, index: int, position: BuildPosition) -> None:
+    """Queue the build of `index`, or update it, to continue at `position`."""
+    raw = mvcc.encode_version(position._asdict(), None)
     buffer.write([(_build_prefix(buffer.scope, index), Entry(raw, None))])
 
 

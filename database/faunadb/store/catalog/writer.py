@@ -30,7 +30,7 @@ from faunadb.store.catalog.audit import AUDITED, catalog_changes
 from faunadb.store.catalog.databases import record_ancestors
 from faunadb.store.catalog.definitions import free_definition_id, prepare_collection
 from faunadb.store.catalog.index_backfill import backfill_step
-from faunadb.store.catalog.index_builds import BuildStep, end_build
+from faunadb.store.catalog.index_builds import BuildStep, build_position, end_build
 from faunadb.store.catalog.staging import discard_staged, staged_version
 from faunadb.store.indexes.entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
@@ -210,6 +210,10 @@ class CatalogWriter(Generic[ViewT]):
         self._buffer.schema_changed |= discard_staged(self._buffer)
 
     # ------------------------------------------------------------ index builds
+
+    def documents_indexed(self, index: int) -> int:
+        """Return the number of documents that the running build of an index has read."""
+        return build_position(self._buffer, index).documents
 
     def advance_index_build(
         self, step: BuildStep, is_late: Callable[[], bool]

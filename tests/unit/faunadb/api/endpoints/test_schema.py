@@ -61,6 +61,8 @@ def parse(method: str, target: str, files: dict[str, str] | None = None) -> Any:
         ("GET", "files/", (404, "Not found")),
         ("GET", "files?version=x", SchemaRequest("files")),
         ("POST", "staged/commit?version=x", (400, "Invalid request")),
+        ("GET", "indexes", SchemaRequest("indexes")),
+        ("POST", "indexes", (405, "Method not allowed")),
         ("GET", "staged/status", SchemaRequest("status")),
         ("GET", "status?format=summary", SchemaRequest("status", diff="summary")),
         ("POST", "status", (405, "Method not allowed")),

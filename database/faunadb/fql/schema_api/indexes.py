@@ -1,0 +1,36 @@
+"""The response of `/schema/1/indexes`: every index of a database, with the state of its build."""
+
+from typing import Any
+
+from faunadb.fql.fsl.index_text import index_text
+from faunadb.fql.runtime.state import Runtime
+from faunadb.model.schema import IndexDefinition, IndexStatus
+
+
+def list_indexes(rt: Runtime) -> list[dict[str, Any]]:
+    """Return the indexes and unique constraints, including those of only the staged schema."""
+    return [
+        {"collection": coll.name, "staged": is_staged, **_describe(rt, index)}
+        for coll in rt.schema.collections.values()
+        for is_staged, definition in ((False, coll), (True, coll.staged))
+        for index in (definition.indexes if definition else ())
+    ]
+
+
+def _describe(rt: Runtime, index: IndexDefinition) -> dict[str, Any]:
+    rt.charge(1 + len(index.paths))
+    is_building = index.status is IndexStatus.BUILDING
+    return {
+        "name": index.name,
+        "definition": index_text(index),
+        "terms": [{"path": path.parts, "mva": path.mva} for path in index.terms],
+        "values": [
+            {"path": value.path.parts, "mva": value.path.mva, "descending": value.descending}
+            for value in index.values
+        ],
+        "text": [{"path": path.parts} for path in (index.text.paths if index.text else ())],
+        "status": index.status,
+        "queryable": index.queryable and not (index.is_outdated or index.has_other_analyzer),
+        "documents_indexed": rt.view.catalog.documents_indexed(index.id) if is_building else None,
+        "failure": index.failure,
+    }
