@@ -320,6 +320,8 @@ def shapes(data: Fields) -> list[Shape]:
         queryable, text = item.get("queryable"), None
         if paths := tuple(map(_term, _items(item.get("text")))):
             text = TextFields(paths, item.get("language", DEFAULT_LANGUAGE))
+        elif not (terms or values):  # An index without fields has all documents in ID order.
+            values = (IndexValue(_term(".id")),)
         found.append(
             Shape(
                 name,

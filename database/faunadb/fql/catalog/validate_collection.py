@@ -191,7 +191,7 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
         terms, values = index.get("terms", []), index.get("values", [])
         if "text" in index or "language" in index:
             yield from _check_text_index(index, path)
-        elif not terms and not values:
+        elif "terms" not in index and "values" not in index:
             text = "Union requires fields [terms], [values], or [terms, values]"
             yield ((path,), text)
         for position, term in enumerate(terms):

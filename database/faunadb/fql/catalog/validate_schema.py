@@ -37,7 +37,7 @@ from faunadb.model.field_types import SCALARS
 from faunadb.model.schema import SECRET_TYPES, SystemCollection
 
 _PERSISTABLE = frozenset(SCALARS) - {"Never", "UUID", "TransactionTime", "Doc"}
-_APPLICABLE = frozenset({"Array", "Ref"})
+_APPLICABLE = frozenset({"Array", "Ref", "EmptyRef"})
 _SCHEMA_COLLECTIONS = frozenset(
     {
         SystemCollection.COLLECTION,
@@ -162,11 +162,13 @@ def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Prob
                     yield "", unstorable, name
                 case TypeApplication(name=applied) if applied not in _APPLICABLE:
                     yield "", unstorable, name
-                case TypeApplication(name="Ref", arguments=(TypeName(name=target),)) if (
-                    target not in SCALARS
-                ):
+                case TypeApplication(
+                    name="Ref" | "EmptyRef", arguments=(TypeName(name=target),)
+                ) if target not in SCALARS:
                     pass
-                case TypeApplication(name="Ref") | TypeApplication(arguments=(_, _, *_)):
+                case (
+                    TypeApplication(name="Ref" | "EmptyRef") | TypeApplication(arguments=(_, _, *_))
+                ):
                     yield "", unstorable, name
                 case TypeName(name=named) if named in SCALARS:
                     if named not in _PERSISTABLE:

@@ -67,7 +67,10 @@ def to_field_type(resolve_collection: CollectionResolver, node: Type) -> FieldTy
     match node:
         case TypeName(name=name) if name in SCALARS:
             return Scalar(name)
-        case TypeName(name=name) | TypeApplication(name="Ref", arguments=(TypeName(name=name),)):
+        case (
+            TypeName(name=name)
+            | TypeApplication(name="Ref" | "EmptyRef", arguments=(TypeName(name=name),))
+        ):
             return ReferenceTo(resolve_collection(name))
         case TypeLiteral(value=value):
             return Exactly(value)

@@ -192,7 +192,7 @@ def _collection_id(rt: Runtime, type_name: str) -> int | None:
 def union_variants(node: Type) -> tuple[Type, ...]:
     """Return the variants of a union, or () for any other type.
 
-    `T?` is short for `T | Null`, and `Ref<C>` for `C | NullC`.
+    `T?` is short for `T | Null`, `Ref<C>` for `C | NullC`, and `EmptyRef<C>` for `NullC`.
     """
     if isinstance(node, TypeUnion):
         return node.members
@@ -201,6 +201,8 @@ def union_variants(node: Type) -> tuple[Type, ...]:
     match node:
         case TypeApplication(name="Ref", arguments=(TypeName() as collection,)):
             return (collection, TypeName(f"Null{collection.name}", node.span))
+        case TypeApplication(name="EmptyRef", arguments=(TypeName() as collection,)):
+            return (TypeName(f"Null{collection.name}", node.span),)
     return ()
 
 

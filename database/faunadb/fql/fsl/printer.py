@@ -129,7 +129,7 @@ def index_settings(index: Fields) -> dict[str, str]:
     settings = {keyword: print_index_paths(index[keyword]) for keyword in keywords}
     if index.get("language"):
         settings["language"] = quote(index["language"])
-    return settings
+    return settings or {"terms": "[]"}
 
 
 def print_index_paths(items: list[Any]) -> str:

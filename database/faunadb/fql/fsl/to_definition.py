@@ -186,7 +186,7 @@ class _ItemConverter:
 
 def _index(item: Index) -> Fields:
     fields: Fields = {}
-    if item.terms:
+    if item.terms or not (item.values or item.text is not None):
         fields["terms"] = [_indexed(term) for term in item.terms]
     if item.values:
         fields["values"] = [

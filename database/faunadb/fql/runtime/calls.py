@@ -265,7 +265,7 @@ class _Checker:
 
     def _accepts_container(self, expected: Type, value: Any) -> bool:
         match expected:
-            case TypeApplication(name="Ref" | "NamedRef", arguments=(target,)):
+            case TypeApplication(name="Ref" | "NamedRef" | "EmptyRef", arguments=(target,)):
                 return self._accepts(target, value)
             case TypeApplication(name="Array", arguments=(element,)) if type(value) is list:
                 return all(self._accepts(element, item) for item in value)

@@ -33,7 +33,11 @@ _SCALARS = (
     "Time", "TransactionTime", "Date", "UUID", "ID", "SetCursor",
 )  # fmt: skip
 _CONTAINERS = ("Array", "Set", "EventSource")
-_REFERENCES = {"Ref": Presence.EITHER, "NamedRef": Presence.EITHER_NAMED}
+_REFERENCES = {
+    "Ref": Presence.EITHER,
+    "NamedRef": Presence.EITHER_NAMED,
+    "EmptyRef": Presence.MISSING,
+}
 GENERIC_TYPES = frozenset((*_CONTAINERS, *_REFERENCES))
 _BUILT_IN: dict[str, Type] = {
     "Any": ANY,
