@@ -164,6 +164,11 @@ def explicit_id(rt: Runtime, data: Fields, subject: str) -> int | None:
     found = coerce_id(value)
     if value is None:
         problem = f"Missing required field of type {ID_TYPE}"
+    elif found is MISMATCH and isinstance(value, str):
+        problem = (
+            'An ID is a whole number, such as 17 or "17". '
+            "Store any other identifier in a field with a unique constraint."
+        )
     elif found is MISMATCH:
         problem = f"Expected {ID_TYPE}, provided {provided_type(to_stored(rt, value, ('id',)))}"
     elif found < 0:

@@ -14,7 +14,7 @@ from faunadb.fql.runtime.budget import STEP_BYTES
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.errors import query_error
 from faunadb.fql.runtime.sizes import charge_value
-from faunadb.fql.runtime.state import Doc, Lambda, Runtime
+from faunadb.fql.runtime.state import Doc, Id, Lambda, Runtime
 from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, replace_surrogates
 
 _SCALAR_TYPES = frozenset(
@@ -23,6 +23,7 @@ _SCALAR_TYPES = frozenset(
 _UNCHANGED_TYPES = _SCALAR_TYPES - {type(None), str}
 NULL_OR_CONTAINER_TYPES = frozenset({type(None), dict, list})
 Path = tuple[str | int, ...]
+_ID_REMEDY = "Store the document itself to get a reference, or call `toString()` on the ID."
 
 
 def path_text(path: Path) -> str:
@@ -39,9 +40,10 @@ def _not_storable_error(value: Any, path: Path) -> QueryError:
             "invalid_type",
             "Anonymous functions cannot be stored. Use a string of FQL instead.",
         )
-    return query_error(
+    return QueryError(
         "invalid_type",
         f"Value at `{path_text(path)}` has type {type_name(value)}, which cannot be persisted.",
+        hints=(_ID_REMEDY,) if type(value) is Id else (),
     )
 
 

@@ -11,6 +11,7 @@ cases:
   - {query: "A.create({}).id isa ID", is: true}
   - {query: "A.create({ id: -1 })", fails: constraint_failure, message: "Failed to create document in collection `A`.", failures: [[[[id]], id must be nonnegative]]}
   - {query: "A.create({ id: true })", fails: constraint_failure}
+  - {query: "A.create({ id: \"user-17\" })", fails: constraint_failure, failures: [[[[id]], "An ID is a whole number, such as 17 or \"17\". Store any other identifier in a field with a unique constraint."]]}
   - {query: "A.create({ id: null })", fails: constraint_failure, failures: [[[[id]], "Missing required field of type ID | String | Long"]]}
   - {queries: ["A.create({ id: 1 })", "A.create({ id: 1 })"], fails: document_id_exists, message: "Collection `A` already contains document with id 1."}
   - {query: "A.create({ id: 1 })\nA.create({ id: 1 })", fails: document_id_exists}

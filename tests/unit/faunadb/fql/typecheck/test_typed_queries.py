@@ -57,6 +57,11 @@ def test_function_that_validates_its_argument_gets_to_reject_it(
     assert "abort" == checked(store, text)["data"]["code"]
 
 
+def test_storing_an_id_suggests_a_reference_or_a_string(store: EngineStore) -> None:
+    summary = checked(store, "Note.create({ text: newId() })")["summary"]
+    assert "hint: Store the document itself to get a reference, or call `toString()`" in summary
+
+
 def test_error_points_at_the_field_of_a_write(store: EngineStore) -> None:
     summary = checked(store, 'Book.create({\n  title: "T",\n  pages: "many"\n})')["summary"]
     assert "at *query*:3:10" in summary
