@@ -68,7 +68,9 @@ NESTING_MAX = 64
 Names = dict[str, Type]
 AnyLambda = nodes.Lambda | nodes.ShortLambda
 _THIS = "this'"
-_SELF_REFERENCE = Unknown("itself")  # A function's name inside its own `let`.
+# A function's name inside its own `let`, without and with a declared type.
+_SELF_REFERENCE, _TYPED_SELF_REFERENCE = Unknown("itself"), Unknown("itself")
+_NO_RECURSION = "A function in a `let` cannot call itself. Define it in the schema instead."
 _IF_WITHOUT_ELSE = Unknown("Null")  # Fauna reports the type Null, but it can have a value.
 _LOWERCASE_TYPE_NAMES = {
     name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
@@ -90,6 +92,9 @@ class Inference:
         self.reporter = Reporter(types)
         self.members = Members(types, self._computed_type)
         self.calls = _Calls(self)
+        # The lambdas whose parameters were unknown and that had no error, with their variables, by
+        # the `id()` of their type. Each is checked again where it is passed as a callback.
+        self.closures: dict[int, tuple[Type, AnyLambda, Names]] = {}
 
     def infer(self, node: Any, names: Names) -> Type:
         """Return the type of the expression `node`, given the types of the variables in scope."""
@@ -216,7 +221,10 @@ def _variable(inference: Inference, node: nodes.Variable, names: Names) -> Type:
     name, reporter = node.name, inference.reporter
     found = names.get(name) or inference.global_type(name)
     if found is _SELF_REFERENCE:
-        return reporter.error(f"Recursively defined `{name}` needs explicit type.", node.span)
+        text = f"Recursively defined `{name}` needs explicit type."  # as Fauna words it
+        return reporter.error(text, node.span, Hint(_NO_RECURSION, node.span))
+    if found is _TYPED_SELF_REFERENCE:
+        return reporter.error(_NO_RECURSION, node.span)
     if found is not None:
         return found if name in names else substitute(found, {})
     hints = reporter.suggestion(name, node.span, lambda: [*names, *inference.global_names()])
@@ -233,7 +241,7 @@ def _block(inference: Inference, node: nodes.Block, names: Names) -> Type:
         name = statement.name
         is_new = name not in names and name not in inference.types.schema.names
         if isinstance(statement.value, nodes.Lambda) and is_new and not built_in_global(name):
-            names[name] = _SELF_REFERENCE
+            names[name] = _SELF_REFERENCE if statement.type is None else _TYPED_SELF_REFERENCE
         names[name] = _let(inference, statement, names)
     return found
 
@@ -281,6 +289,14 @@ def _template(inference: Inference, node: nodes.Template, names: Names) -> Type:
         if not isinstance(part, str):
             inference.infer(part, names)
     return STRING
+
+
+def _lambda(inference: Inference, node: AnyLambda, names: Names) -> Type:
+    errors = len(inference.reporter.errors)
+    found, _ = inference.lambda_(node, names)
+    if isinstance(found, Function) and len(inference.reporter.errors) == errors:
+        inference.closures[id(found)] = found, node, inference.inner_scope(names)
+    return found
 
 
 def _object(inference: Inference, node: nodes.Object, names: Names) -> Type:
@@ -511,6 +527,8 @@ class _Calls:
                 for position, argument in enumerate(arguments)
             ]
         typed = list(zip(arguments, given, strict=True))
+        if name == "groupBy" and callee.element is not None:
+            self._check_aggregates(arguments[-1], callee.element, names)
         if callee.system_coll and name in WRITES:
             self._collections.check_system_write(callee.system_coll, name, typed[0])
         elif callee.coll is not None and not self._inference.types.is_opaque:
@@ -569,6 +587,9 @@ class _Calls:
         if isinstance(expected, Function) and isinstance(node, AnyLambda):
             return self._callback(node, expected, bound, names)
         found = self._inference.infer(node, names)
+        if isinstance(expected, Function) and id(found) in self._inference.closures:
+            _, node, names = self._inference.closures[id(found)]
+            return self._callback(node, expected, bound, names)
         self._reporter.expect(node, found, substitute(expected, {}))
         bind_variables(expected, found, bound)
         return found
@@ -601,6 +622,15 @@ class _Calls:
         reporter.expect(node.body, result, substitute(expected.result, {}))
         return found
 
+    def _check_aggregates(self, node: Any, element: Type, names: Names) -> None:
+        """Check the selectors in an argument of `groupBy` such as `{ total: Set.sum(.price) }`."""
+        for entry in node.entries if isinstance(node, nodes.Object) else ():
+            match entry.value:
+                case nodes.Chain(
+                    base=nodes.Variable(name="Set"), links=(nodes.Method(arguments=(selector,)),)
+                ) if isinstance(selector, AnyLambda):
+                    self._callback(selector, Function((element,), None, ANY), {}, names)
+
     def _ordering(self, node: Any, element: Type, names: Names) -> Type:
         """Check an argument of `order`: an accessor, which may be wrapped in `asc` or `desc`."""
         match node:
@@ -626,8 +656,8 @@ _RULES: dict[type, Callable[[Inference, Any, Names], Type]] = {
     nodes.Block: _block,
     nodes.If: _if,
     nodes.At: _at,
-    nodes.Lambda: lambda inference, node, names: inference.lambda_(node, names)[0],
-    nodes.ShortLambda: lambda inference, node, names: inference.lambda_(node, names)[0],
+    nodes.Lambda: _lambda,
+    nodes.ShortLambda: _lambda,
     nodes.Chain: _chain,
     nodes.Unary: _unary,
     nodes.Binary: _binary,

@@ -9,11 +9,15 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
 from faunadb.fql.typecheck.compatibility import Mismatch, Problem, Use, find_mismatch
 from faunadb.fql.typecheck.schema_types import SchemaTypes
-from faunadb.fql.typecheck.static_types import ANY, NULL, Record, Type, Unknown
+from faunadb.fql.typecheck.static_types import ANY, NULL, Function, Record, Type, Unknown
 
 _SUGGESTED_ERRORS_MAX = 8
 _CANDIDATES_MAX = 256
 _NAME_CHARS_MAX = 48
+_LEADING_DOT = (
+    "An argument that starts with a dot is a function, even in a projection. Name the value "
+    "instead, as in `map(doc => { size: Math.abs(doc.size) })`."
+)
 
 
 class TypeProblem(NamedTuple):
@@ -110,6 +114,8 @@ class Reporter:
             node, span = inner, inner.span
         if is_extra and isinstance(expected := found.expected, Record):
             hints += self.suggestion(found.field, span, lambda: dict(expected.fields))
+        if isinstance(node, nodes.ShortLambda) and not isinstance(found.expected, Function):
+            hints += (Hint(_LEADING_DOT, span),)
         self.error(found.message, span, *hints)
 
 
