@@ -139,7 +139,7 @@ def report(store: EngineStore, options: argparse.Namespace) -> None:
 
             def run(bodies: list[bytes] = bodies, caller: Caller = callers[name]) -> None:
                 # Each request has a body of its own, which the program cache recognizes.
-                query = partial(Query, caller=caller, typecheck=options.typecheck)
+                query = partial(Query, caller=caller, typecheck=not options.no_typecheck)
                 evaluate(store, [query(body + b" ") for body in bodies])
 
             time_us, calls = cpu_us(run, options.slices), count_calls(run)
@@ -157,7 +157,7 @@ def main() -> None:
     parser.add_argument("--shape", choices=SHAPES, action="append")
     parser.add_argument("--caller", choices=("root", *SECRETS), action="append")
     parser.add_argument("--slices", type=int, default=60, help="number of slices to measure")
-    parser.add_argument("--typecheck", action="store_true", help="type check the queries")
+    parser.add_argument("--no-typecheck", action="store_true", help="do not type check the queries")
     parser.add_argument("--calls", action="store_true", help="print the calls for each query")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:

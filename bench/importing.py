@@ -153,7 +153,7 @@ def run_driver(numbers: range, size: int, processes: int, endpoint: str) -> dict
 def send_batches(endpoint: str, batches: list[range]) -> float:
     """Create the documents and return the CPU time that this took."""
     before_s, timeout = time.process_time(), timedelta(seconds=120)
-    client = Client(endpoint=endpoint, secret=SECRET, query_timeout=timeout, typecheck=False)
+    client = Client(endpoint=endpoint, secret=SECRET, query_timeout=timeout)
     for batch in batches:
         client.query(
             fql("${orders}.forEach(each => Order.create(each))", orders=[*map(order, batch)])

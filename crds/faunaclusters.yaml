@@ -494,6 +494,12 @@ spec:
                         The JavaScript driver on Node.js and the streams of the JVM driver need it.
                       type: boolean
                       default: true
+                    typechecked:
+                      description: >-
+                        Whether queries and schema changes in the root database are type checked.
+                        A child database inherits the value unless it has its own.
+                      type: boolean
+                      default: true
                     corsOrigins:
                       description: >-
                         The origins of the web pages that may use the client API, such as

@@ -90,9 +90,10 @@ spec:
                       message: name cannot be changed; create another FaunaDatabase
                 typechecked:
                   description: >-
-                    Whether schema changes are type-checked, and queries by default. It can be
-                    turned on only while the schema has no type errors. If this field is absent, the
-                    operator does not change the setting.
+                    Whether schema changes are type checked, and queries unless their client turns
+                    that off. It can be turned on only while the schema has no type errors. If this
+                    field is absent, the operator does not change the setting, and a new database
+                    inherits that of its parent, which is on by default.
                   type: boolean
                 protected:
                   description: >-

@@ -8,7 +8,13 @@ import click
 import uvloop
 
 from faunadb.cli.program import run_program
-from faunadb.cli.serve import ADDRESS, CORS_ORIGIN_OPTION, JWKS_ALLOW_OPTION, NO_CONSOLE_OPTION
+from faunadb.cli.serve import (
+    ADDRESS,
+    CORS_ORIGIN_OPTION,
+    JWKS_ALLOW_OPTION,
+    NO_CONSOLE_OPTION,
+    NO_TYPECHECK_OPTION,
+)
 from faunadb.server.process.exit_codes import fail
 from faunadb.server.settings import Address
 
@@ -36,6 +42,7 @@ from faunadb.server.settings import Address
 @JWKS_ALLOW_OPTION
 @CORS_ORIGIN_OPTION
 @NO_CONSOLE_OPTION
+@NO_TYPECHECK_OPTION
 @click.option(
     "--allow-host",
     "hosts",
@@ -65,6 +72,7 @@ def dev(
     *,
     jwks_allowed: tuple[str, ...],
     no_console: bool,
+    no_typecheck: bool,
     demo: bool,
     members: int,
 ) -> None:
@@ -83,6 +91,7 @@ def dev(
         origins=cors_origins,
         hosts=hosts,
         has_console=not no_console,
+        typechecked=not no_typecheck,
     )
 
     def on_ready(endpoint: str) -> None:

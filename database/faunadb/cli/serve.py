@@ -53,6 +53,12 @@ CORS_ORIGIN_OPTION = click.option(
 NO_CONSOLE_OPTION = click.option(
     "--no-console", is_flag=True, help="Do not serve the web console at /console/."
 )
+NO_TYPECHECK_OPTION = click.option(
+    "--no-typecheck",
+    is_flag=True,
+    help="Turn type checking off in the root database, and in the databases that inherit its "
+    "setting. It must be the same on all members.",
+)
 
 
 def _parse_jwks_allow(_: click.Context, __: click.Parameter, text: str) -> tuple[str, ...]:
@@ -126,6 +132,7 @@ JWKS_ALLOW_OPTION = click.option(
 )
 @CORS_ORIGIN_OPTION
 @NO_CONSOLE_OPTION
+@NO_TYPECHECK_OPTION
 @click.option(
     "--no-http2",
     is_flag=True,
@@ -323,6 +330,7 @@ def _parse_options(options: dict[str, Any]) -> MemberSettings:
         cors_origins=frozenset(options["cors_origins"]),
         has_console=not options["no_console"],
         allows_http2=not options["no_http2"],
+        typechecked=not options["no_typecheck"],
     )
 
 
@@ -359,9 +367,12 @@ def _parse_recovery(options: dict[str, Any]) -> RecoverSingle | None:
 @click.argument("parent", type=int)
 @click.argument("log_format")
 @click.argument("name")
-def worker(data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str) -> None:
+@NO_TYPECHECK_OPTION
+def worker(
+    data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str, no_typecheck: bool
+) -> None:
     """Run a query worker. A member starts this command; do not run it by hand."""
     from faunadb.server.worker_main import run_worker  # noqa: PLC0415 - keeps --help fast
 
     logger = Logger(log_format, name)
-    run_worker(data_dir, bytes.fromhex(incarnation), parent, logger)
+    run_worker(data_dir, bytes.fromhex(incarnation), parent, logger, typechecked=not no_typecheck)

@@ -59,6 +59,7 @@ def dev_settings(
     jwks_allowed: tuple[str, ...] = (),
     *,
     has_console: bool = True,
+    typechecked: bool = True,
     origins: Iterable[str] = (),
     hosts: Iterable[str] = (),
 ) -> MemberSettings:
@@ -77,6 +78,7 @@ def dev_settings(
         client_listen=listen,
         tuning=Tuning(jwks_allowed=jwks_allowed),
         has_console=has_console,
+        typechecked=typechecked,
         cors_origins=frozenset(origins),
         is_development=True,
         allowed_hosts=frozenset(map(str.lower, (listen.host, *hosts))),

@@ -307,6 +307,7 @@ def _create_engine(
         InternalErrorLog(logger),
         programs_max=settings.tuning.query_cache_entries,
         cache_bytes_max=MEMO.bytes_max,
+        typechecked=settings.typechecked,
     )
 
 
@@ -328,4 +329,5 @@ def worker_command(settings: MemberSettings, incarnation: bytes) -> Sequence[str
         str(os.getpid()),
         settings.log_format,
         settings.name,
+        *(() if settings.typechecked else ("--no-typecheck",)),
     )

@@ -81,6 +81,7 @@ class MemberSettings:
     cors_origins: frozenset[str] = frozenset()
     has_console: bool = True
     allows_http2: bool = True
+    typechecked: bool = True  # the setting of the root database, which has no definition
     # Set for `faunadb dev`, which accepts a weak root secret and therefore checks the Host header.
     is_development: bool = False
     allowed_hosts: frozenset[str] = frozenset()

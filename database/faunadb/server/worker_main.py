@@ -61,7 +61,9 @@ _SLEEP_S_MAX = 0.01
 _OUT_OF_MEMORY = "The query exceeded the memory limit. Process less data per query."
 
 
-def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
+def run_worker(
+    data_dir: Path, incarnation: bytes, parent: int, logger: Logger, *, typechecked: bool
+) -> None:
     """Evaluate jobs until standard input is closed. The input starts with the cursor key."""
     die_with_parent(parent)
     configure_malloc()  # the limit also counts the heap that a growing buffer has left behind
@@ -78,6 +80,7 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
         SystemRandom().bytes,
         InternalErrorLog(logger),
         cache_bytes_max=_CACHE_BYTES_MAX,
+        typechecked=typechecked,
     )
     worker = _Worker(data_dir, engine)
     configure_collector()

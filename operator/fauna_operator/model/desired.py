@@ -145,6 +145,7 @@ class Server(msgspec.Struct, frozen=True, rename="camel"):
     jwks_allow: tuple[str, ...] = ()
     console: bool = True
     http2: bool = True
+    typechecked: bool = True
     pause_background_work: bool = False
 
 

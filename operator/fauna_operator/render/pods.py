@@ -175,6 +175,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             *(f"--cors-origin={origin}" for origin in desired.spec.server.cors_origins),
             *(() if desired.spec.server.console else ("--no-console",)),
             *(() if desired.spec.server.http2 else ("--no-http2",)),
+            *(() if desired.spec.server.typechecked else ("--no-typecheck",)),
             *(("--pause-background-work",) if desired.spec.server.pause_background_work else ()),
         ],
         "ports": [

@@ -39,7 +39,10 @@ class Database:
 
     def __init__(self) -> None:
         self._store = StoreHarness(now_us=1_700_000_000_000_000)
-        self._engine = QueryEngine(b"k" * 32, b"i" * 24, fake_random_bytes(), reraise)
+        # Stored code with type errors must reach the evaluator, as it does after an import.
+        self._engine = QueryEngine(
+            b"k" * 32, b"i" * 24, fake_random_bytes(), reraise, typechecked=False
+        )
         self.slowest: tuple[float, Any] = (0.0, "")
 
     def run_query(self, program: Any, **options: Any) -> Any:

@@ -35,10 +35,10 @@ class EngineStore:
     secret of a key or token.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, typechecked: bool = True) -> None:
         self.world = StoreHarness()
         self.now_us = self.world.now_us
-        self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise)
+        self.engine = QueryEngine(KEY, b"1", fake_random_bytes(), _reraise, typechecked=typechecked)
         self._read: Callable[[], AbstractContextManager[Reader]] | None = None
 
     def query(
@@ -48,14 +48,25 @@ class EngineStore:
         *,
         commit: bool = True,
         form: str = "simple",
-        typecheck: bool = False,
+        typecheck: bool | None = False,
         hints: bool = True,
         explain: bool = False,
         **arguments: Any,
     ) -> dict[str, Any]:
-        """Return the status, data or error, summary and statistics of a query."""
+        """Return the status, data or error, summary and statistics of a query.
+
+        A `typecheck` of None selects the database's setting, as a client does by default.
+        """
         body = json.dumps({"query": text, "arguments": arguments}).encode()
-        query = Query(body, form, caller_of(who), hints=hints, typecheck=typecheck, explain=explain)
+        query = Query(
+            body,
+            form,
+            caller_of(who),
+            hints=hints,
+            explain=explain,
+            typecheck=bool(typecheck),
+            typecheck_unspecified=typecheck is None,
+        )
         return self._execute(query, commit=commit)
 
     def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:

@@ -65,7 +65,7 @@ def with_inherited_settings(context: Context, ancestors: Sequence[Document]) -> 
     """Return `context` with the `typechecked` and `protected` settings that the database inherits.
 
     `ancestors` holds the database definitions from the root down. The last one that has a setting
-    determines its value.
+    determines its value. If none has it, the root database's value in `context` remains.
     """
     settings = {
         setting: definition.data[setting]

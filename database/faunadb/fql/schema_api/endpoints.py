@@ -204,10 +204,26 @@ def _status(rt: Runtime, style: str) -> dict[str, Any]:
     if not rt.schema.is_staged:
         return {"status": "none"} | ({"pending_summary": "", "diff": ""} if style else {})
     status, pending_summary = staging_status(rt)
-    if not style:
-        return {"status": status}
-    diff = _diff_files(rt, current_files(rt), staged_files(rt), style, staged_renames(rt))
-    return {"status": status, "pending_summary": pending_summary, "diff": diff}
+    diff = style and _diff_files(rt, current_files(rt), staged_files(rt), style, staged_renames(rt))
+    if status == "ready" and (refusal := _try_commit(rt)):
+        status, pending_summary = "failed", refusal
+    return {"status": status} | (
+        {"pending_summary": pending_summary, "diff": diff} if style else {}
+    )
+
+
+def _try_commit(rt: Runtime) -> str:
+    """Return why a commit would be refused, or "". The caller must discard the writes.
+
+    Documents and keys that were created since the schema was staged can prevent its commit.
+    """
+    try:
+        commit(rt)
+    except QueryError as error:
+        if rt.caller.role != "admin":  # The error may quote a role.
+            return "The staged schema cannot be committed. An admin secret can see the reason.\n"
+        return f"The staged schema cannot be committed.\n{schema_error_message(error)}\n"
+    return ""
 
 
 def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaResponse:
@@ -224,12 +240,16 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
         if request.details:
             body["data_loss"] = find_data_loss(rt, after)
         apply_files(rt, after, locate_errors=request.details)
+        if request.diff in ("", "semantic"):  # Every client shows this text before a push.
+            body["diff"] += "".join(f"warning: {text}\n" for text in _warnings(rt))
         return SchemaResponse(200, body)
-    if request.staged:
-        stage(rt, after)
-        return SchemaResponse(200, {}, changed=True)
-    _activate(rt, after)
-    return SchemaResponse(200, {}, changed=rt.writes > 0)
+    (stage if request.staged else _activate)(rt, after)
+    body = {"warnings": warnings} if (warnings := _warnings(rt)) else {}
+    return SchemaResponse(200, body, changed=request.staged or rt.writes > 0)
+
+
+def _warnings(rt: Runtime) -> list[str]:
+    return [line.text for line in rt.log if line.severity == "warning"]
 
 
 def _diff_files(

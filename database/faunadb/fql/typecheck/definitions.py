@@ -26,9 +26,11 @@ from faunadb.fql.typecheck.static_types import (
     Document,
     Function,
     Overloads,
+    Presence,
     Record,
     Type,
     Unknown,
+    members,
     record,
     type_text,
     union,
@@ -45,6 +47,7 @@ from faunadb.model.schema import (
 
 Fields = dict[str, Any]
 _PREDICATE_RESULT = union((BOOLEAN, NULL))
+_UNDECLARED = Function((), None, ANY)
 # The number of leading parameters that are documents, by action and number of parameters.
 _DOCUMENT_PARAMETERS = {
     **{(action, 1): 1 for action in ("read", "create", "delete", "history_read")},
@@ -68,12 +71,16 @@ class Site(NamedTuple):
 
 
 class DefinitionError(NamedTuple):
-    """A type error in the definition `name`. The diagnostic's spans refer to `site.text`."""
+    """A type error in the definition `name`. The diagnostic's spans refer to `site.text`.
+
+    A warning is a likely mistake that Fauna accepts. It does not reject a change.
+    """
 
     coll: int
     name: str
     site: Site
     diagnostic: Diagnostic
+    is_warning: bool = False
 
 
 Check = tuple[Site, Callable[[Inference], None]]
@@ -106,8 +113,7 @@ def role_errors(types: SchemaTypes, role: Fields) -> list[DefinitionError]:
         for action, allowed in (item.get("actions") or {}).items()
         if isinstance(allowed, str)
     ]
-    checks: list[Check] = [(site, partial(_check_predicate, site)) for site in sites]
-    return _run(types, SystemCollection.ROLE, role["name"], checks)
+    return _predicate_errors(types, SystemCollection.ROLE, role["name"], sites)
 
 
 def provider_errors(types: SchemaTypes, provider: Fields) -> list[DefinitionError]:
@@ -117,8 +123,22 @@ def provider_errors(types: SchemaTypes, provider: Fields) -> list[DefinitionErro
         for item in as_object_list(provider.get("roles"))
         if isinstance(item.get("predicate"), str)
     ]
-    checks: list[Check] = [(site, partial(_check_predicate, site)) for site in sites]
-    return _run(types, SystemCollection.ACCESS_PROVIDER, provider["name"], checks)
+    return _predicate_errors(types, SystemCollection.ACCESS_PROVIDER, provider["name"], sites)
+
+
+def _predicate_errors(
+    types: SchemaTypes, coll: int, name: str, sites: list[Site]
+) -> list[DefinitionError]:
+    """Check predicates. An error that depends on a parameter or on the result is only a warning."""
+    found = _run(types, coll, name, [(site, partial(_check_predicate, site)) for site in sites])
+    untyped: list[Check] = [
+        (site, partial(_check_lambda, text=site.text, signature=_UNDECLARED))
+        for site in dict.fromkeys(error.site for error in found)
+    ]
+    certain = {(one.site, one.diagnostic.span) for one in _run(types, coll, name, untyped)}
+    return [
+        one._replace(is_warning=(one.site, one.diagnostic.span) not in certain) for one in found
+    ]
 
 
 def _run(types: SchemaTypes, coll: int, name: str, checks: list[Check]) -> list[DefinitionError]:
@@ -147,7 +167,7 @@ def _check_lambda(inference: Inference, text: str, signature: Function) -> None:
 def _declared(inference: Inference, function: FunctionDefinition) -> Function:
     """Return the function's one declared signature, or one that declares nothing."""
     declared = function.signature and inference.types.stored_type(function.signature)
-    return declared if isinstance(declared, Function) else Function((), None, ANY)
+    return declared if isinstance(declared, Function) else _UNDECLARED
 
 
 # ---------------------------------------------------------------- functions and predicates
@@ -219,13 +239,16 @@ def _collection_checks(coll: CollectionDefinition) -> Iterator[Check]:
 
 
 def _check_field_type(field: FieldDefinition, inference: Inference) -> None:
-    """Check the defaults inside a field's type, and that it refers to documents with `Ref`."""
+    """Check the defaults inside a field's type, and that its documents may be missing."""
     types = inference.types
     pending: list[nodes.Node] = [types.parsed_type(field.signature)]
     while pending:
         types.work.charge(1)
         match node := pending.pop():
-            case nodes.TypeApplication(name="Ref"):
+            case nodes.TypeApplication(name="Ref" | "EmptyRef"):
+                continue
+            case nodes.TypeUnion(members=variants) if _spells_out_references(types, node):
+                pending += [one for one in variants if not isinstance(one, nodes.TypeName)]
                 continue
             case nodes.TypeField(default=default) if default is not None:
                 expected = types.written_type(node.type, lambda _: None)
@@ -238,6 +261,14 @@ def _check_field_type(field: FieldDefinition, inference: Inference) -> None:
                     text = f"Type `{type_text(named)}` is not persistable"
                     inference.reporter.error(text, span, hint)
         pending += [node.type] if isinstance(node, nodes.TypeField) else children(node)
+
+
+def _spells_out_references(types: SchemaTypes, node: nodes.TypeUnion) -> bool:
+    """Return whether each document in a union may be missing, as in `Book | NullBook`."""
+    variants = members(types.written_type(node, lambda _: None))
+    documents = [one for one in variants if isinstance(one, Document)]
+    present = {one.name for one in documents if one.presence is not Presence.MISSING}
+    return present == {one.name for one in documents if one.presence is not Presence.PRESENT}
 
 
 def _check_default(field: FieldDefinition, inference: Inference) -> None:
@@ -258,12 +289,12 @@ def _check_computed(coll: CollectionDefinition, field: ComputedField, inference:
 
 
 def _check_path(coll: CollectionDefinition, path: Path, inference: Inference) -> None:
-    members, parts = inference.members, path.parts
-    if members.path_type(coll, parts) is not None:
+    finder, parts = inference.members, path.parts
+    if finder.path_type(coll, parts) is not None:
         return
     text = path_text(parts)
     span, hints = (0, len(text)), tuple[Hint, ...]()
-    parent = members.path_type(coll, parts[:-1])
+    parent = finder.path_type(coll, parts[:-1])
     if parent is not None:
-        hints = inference.reporter.suggestion(str(parts[-1]), span, lambda: members.names(parent))
+        hints = inference.reporter.suggestion(str(parts[-1]), span, lambda: finder.names(parent))
     inference.reporter.error(f"Collection `{coll.name}` does not have field `{text}`", span, *hints)

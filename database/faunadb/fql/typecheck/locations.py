@@ -34,6 +34,15 @@ def render_findings(
     return "\n".join(dict.fromkeys(limit_output(rendered)))
 
 
+def warning_text(warning: DefinitionError) -> str:
+    """Describe a likely mistake in a predicate on one line."""
+    site, diagnostic = warning.site, warning.diagnostic
+    subject = f"{KINDS[SystemCollection(warning.coll)]} `{warning.name}`"
+    advice = [hint.message for hint in diagnostic.hints]
+    text = f"Check the {site.kind} predicate for `{site.name}` in {subject}: {diagnostic.message}."
+    return " ".join([text, *advice])
+
+
 def _render(
     error: DefinitionError,
     is_written: bool,

@@ -13,7 +13,7 @@ from faunadb.fql.catalog.error_locations import invalid_update, visible_files
 from faunadb.fql.fsl.files import KINDS, InvalidSchemaFiles, ParsedSchema, parse_files
 from faunadb.fql.fsl.to_definition import split_path
 from faunadb.fql.runtime.budget import ROW_STEPS
-from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.state import LogLine, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.typecheck.definitions import (
     DefinitionError,
@@ -22,7 +22,7 @@ from faunadb.fql.typecheck.definitions import (
     provider_errors,
     role_errors,
 )
-from faunadb.fql.typecheck.locations import Finding, render_findings
+from faunadb.fql.typecheck.locations import Finding, render_findings, warning_text
 from faunadb.fql.typecheck.schema_types import SchemaTypes
 from faunadb.fql.typecheck.work import Work
 from faunadb.model.schema import (
@@ -42,13 +42,13 @@ from faunadb.model.schema import (
 )
 
 _STEPS_PER_UNIT = 4
+_WARNINGS_MAX = 20
 _Key = tuple[int, int]  # The system collection and the ID of a definition.
 
 
 def check_schema_types(rt: Runtime) -> None:
     """Raise `invalid_schema` if the query added a type error, or enabled checks that would fail."""
-    findings = new_type_errors(rt)
-    if findings:
+    if findings := _log_warnings(rt, new_type_errors(rt)):
         raise invalid_update(_render(rt, rt.view, findings))
     inherited = rt.context.typechecked
     for (coll, number), old in rt.previous_definitions.items():
@@ -60,9 +60,19 @@ def check_schema_types(rt: Runtime) -> None:
 
 def check_file_types(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
     """Raise `InvalidSchemaFiles` if the push of `files` added a type error."""
-    findings = new_type_errors(rt)
-    if findings:
+    if findings := _log_warnings(rt, new_type_errors(rt)):
         raise InvalidSchemaFiles(render_findings(findings, parsed, files, rt.caller.role))
+
+
+def _log_warnings(rt: Runtime, findings: list[Finding]) -> list[Finding]:
+    """Log the warnings, and return the errors. Warnings concern roles, which only admins see."""
+    warnings = [error for error, _ in findings if error.is_warning and rt.caller.role == "admin"]
+    source, span = rt.definition_site or ("*query*", (0, 0))
+    rt.log += [
+        LogLine(warning_text(warning), span, long=True, source=source, severity="warning")
+        for warning in warnings[:_WARNINGS_MAX]
+    ]
+    return [finding for finding in findings if not finding[0].is_warning]
 
 
 def _check_database(rt: Runtime, child: Document) -> None:
@@ -72,12 +82,13 @@ def _check_database(rt: Runtime, child: Document) -> None:
     while pending:
         view, path = pending.pop()
         definitions = _definitions(rt, view)
-        errors = _errors(rt, view, definitions, definitions)
+        found = _errors(rt, view, definitions, definitions)
+        errors = [error for _, error in found if not error.is_warning]
         if errors:
             text = "error: Cannot turn on `typechecked`, because "
             if rt.caller.role != "admin":
                 raise invalid_update(f"{text}the database has type errors. An admin can see them.")
-            details = _render(rt, view, [(error, True) for _, error in errors])
+            details = _render(rt, view, [(error, True) for error in errors])
             raise invalid_update(f"{text}database `{path}` has type errors.\n{details}")
         for database in view.scan(SystemCollection.DATABASE):
             rt.charge(ROW_STEPS)

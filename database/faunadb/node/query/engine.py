@@ -87,7 +87,8 @@ class QueryEngine:
 
     `cursor_key` and `incarnation` are the same on all members. `on_internal_error` is called with
     each bug that a query triggers, and may re-raise it. The caches of programs and of callers take
-    up to `cache_bytes_max` each.
+    up to `cache_bytes_max` each. `typechecked` is the setting of the root database, which its
+    descendants inherit.
     """
 
     def __init__(
@@ -99,6 +100,7 @@ class QueryEngine:
         *,
         programs_max: int = sys.maxsize,
         cache_bytes_max: int = CACHE_BYTES_DEFAULT,
+        typechecked: bool = True,
     ) -> None:
         # Those of the current request. Only workers check passwords, one request at a time.
         self._password_checks: dict[tuple[int, bytes], PasswordCheck] = {}
@@ -108,6 +110,7 @@ class QueryEngine:
             incarnation=incarnation,
             random_bytes=random_bytes,
             password_checks=self._password_checks,
+            typechecked=typechecked,
         )
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
             lambda role, hints: make_context(role=role, hints=hints)

@@ -95,7 +95,7 @@ class Store(EngineStore):
     """A database in which Note 1 was a private draft at `then`, and Note 2 had another text."""
 
     def __init__(self) -> None:
-        super().__init__()
+        super().__init__(typechecked=False)  # Authorization must not rely on type checking.
         calls = "\n".join(f"privileges {name} {{ call }}" for name in CALLABLE.split())
         self.files = (("main.fsl", SCHEMA.replace("CALLABLE", calls)),)
         pushed = self.schema(SchemaRequest("update", self.files))

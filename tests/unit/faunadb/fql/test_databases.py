@@ -100,7 +100,7 @@ def test_query_is_compiled_per_database() -> None:
 @pytest.mark.parametrize(
     ("secret", "typecheck", "static_type"),
     [
-        ("secret", None, ""),
+        ("secret", None, "Number"),
         ("secret:a:admin", None, "Number"),
         ("secret:a/b:admin", None, "Number"),
         ("secret:a/c:admin", None, ""),
@@ -131,15 +131,15 @@ def test_typechecked_setting_is_the_inherited_default(
 def test_indexed_computed_field_may_depend_only_on_its_document(body: str) -> None:
     """A typechecked database rejects other fields. Other databases index them as null."""
     host = Cluster(1).elect()
-    run_query(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
+    run_query(host, "secret", 'Database.create({ name: "a", typechecked: false }).name')
     fields = f'{{ c: {{ body: "{body}" }}, other: {{ body: "d => 1" }} }}'
     text = f"""Function.create({{ name: "u", body: "() => 1" }})
         Collection.create({{ name: "Z", computed_fields: {fields},
             indexes: {{ i: {{ terms: [{{ field: ".FIELD" }}] }} }} }}).name"""
 
-    assert "failed: invalid_schema" == run_query(host, "secret:a:admin", text.replace("FIELD", "c"))
-    assert "Z" == run_query(host, "secret:a:admin", text.replace("FIELD", "other"))
-    assert "Z" == run_query(host, "secret", text.replace("FIELD", "c"))
+    assert "failed: invalid_schema" == run_query(host, "secret", text.replace("FIELD", "c"))
+    assert "Z" == run_query(host, "secret", text.replace("FIELD", "other"))
+    assert "Z" == run_query(host, "secret:a:admin", text.replace("FIELD", "c"))
 
 
 def test_database_nesting_is_limited() -> None:

@@ -198,3 +198,38 @@ def test_type_checked_database_checks_changes_against_the_staged_schema() -> Non
     assert "invalid_schema" == outcome(store, 'Collection.byName("Pier")!.delete()', who)
     assert 200 == store.schema(SchemaRequest("commit"), who)["status"]
     assert 0 == store.data("piers()", who)
+
+
+@pytest.mark.parametrize("title", ["5", "'Welder'"])
+def test_status_is_failed_if_a_later_document_prevents_the_commit(title: str) -> None:
+    store = EngineStore()
+    schema(store, "update", "collection Job {}")
+    schema(store, "update", "collection Job { title: String }", staged=True)
+    for _ in range(2):  # The trial commit of the first request has no effect.
+        assert "ready" == schema(store, "status")["status"]
+
+    store.data(f"Job.create({{ id: 1, title: {title} }}).id")
+    status = schema(store, "status", diff="summary")
+    refusal = store.schema(SchemaRequest("commit"))["data"]["message"]
+    limited = store.schema(SchemaRequest("status", diff="summary"), "server")["data"]
+    assert "failed" == status["status"] == limited["status"]
+    assert refusal in status["pending_summary"]
+    assert "title" not in limited["pending_summary"]
+
+    migrated = "title: String?; rest: { *: Any }?; migrations { add .title; add .rest; "
+    migrated += "move_conflicts .rest; move_wildcard .rest }"
+    schema(store, "update", f"collection Job {{ {migrated} }}", staged=True)
+    assert "ready" == schema(store, "status")["status"]
+    schema(store, "commit")
+
+
+@pytest.mark.parametrize("index", ["{ terms: [] }", "{ values: [] }", "{ terms: [], values: [] }"])
+def test_index_without_fields_has_all_documents_and_survives_a_pull(index: str) -> None:
+    store = EngineStore()
+    store.data(f"Collection.create({{ name: 'Kite', indexes: {{ whole: {index} }} }}).name")
+    store.data("[1, 2].forEach(id => Kite.create({ id: id }))")
+    pulled = schema(store, "file", name="main.fsl")["content"]
+
+    assert "" == schema(store, "diff", pulled)["diff"]
+    schema(store, "update", pulled.replace("whole", "entire"))
+    assert ["1", "2"] == store.data("Kite.entire().map(.id).toArray()", typecheck=True)

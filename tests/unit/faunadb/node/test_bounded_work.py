@@ -652,7 +652,7 @@ def test_large_field_type_is_never_parsed_on_event_loop(text: str, *, typecheck:
 
 def test_schema_of_a_child_database_is_type_checked_in_a_worker() -> None:
     leader = start()
-    run(leader, "Database.create({name: 'child'}).name")
+    run(leader, "Database.create({name: 'child', typechecked: false}).name")
 
     outcomes = leader.submit(query("Database.byName('child')!.update({typechecked: true}).name"))
     leader.cluster.pump()

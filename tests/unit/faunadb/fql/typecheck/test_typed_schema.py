@@ -65,12 +65,22 @@ REJECTED = [
     (field("Array<Int, String>"), "is not persistable"),
     (field("Array<Book>"), "Use `Ref<Book>`"),
     (field("{ of: Book? }"), "Use `Ref<Book>`"),
+    (field("Ref<Reader> | Book"), "Use `Ref<Book>`"),
+    (field("Book | NullBook | Array<Book>"), "Use `Ref<Book>`"),
     (function("a => 1", "(Set<Int, Int>) => Int"), "`Set` takes one type"),
     (
         collection("computed_fields: { c: { body: '(.row)', signature: 'Ref<Int>' } }"),
         "`Ref` takes",
     ),
     (role("Book", "read: 'b => Votr.all().nonEmpty()'"), "Unbound variable `Votr`"),
+    (role("Book", "read: 'b => Book.byId(1)!.owner == b'"), "does not have field `owner`"),
+    # Deletions and renames of what is still in use.
+    ("thickest.definition!.delete()", "This change breaks access provider `campus`"),
+    ("thickest.definition!.update({ name: 'widest' })", "Unbound variable `thickest`"),
+    ("Book.definition.update({ indexes: { byLength: null } })", "breaks function `thickest`"),
+    ("Loan.definition.update({ indexes: { byReader: null } })", "breaks collection `Reader`"),
+]
+WARNED = [
     (role("Book", "write: '(a, b) => b.owner == 1'"), "does not have field `owner`"),
     (role("Book", "create: 'b => b.title'"), "`Boolean | Null`"),
     (role("lend", "call: '(r, b) => r.pages > 1'"), "does not have field `pages`"),
@@ -78,15 +88,10 @@ REJECTED = [
         "AccessProvider.all().first()!.update({ roles: { role: 'member', predicate: 'j => 1' } })",
         "`Boolean | Null`",
     ),
-    # Deletions and renames of what is still in use.
-    ("thickest.definition!.delete()", "This change breaks access provider `campus`"),
-    ("thickest.definition!.update({ name: 'widest' })", "Unbound variable `thickest`"),
-    ("Book.definition.update({ indexes: { byLength: null } })", "breaks function `thickest`"),
-    ("Loan.definition.update({ indexes: { byReader: null } })", "breaks collection `Reader`"),
     (
         """Reader.definition.update({ fields: { tier: null }, indexes: { byTier: null },
                                       migrations: [{ drop: { field: '.tier' } }] })""",
-        "This change breaks role `member`",
+        "membership predicate for `Reader` in role `member`",
     ),
 ]
 CLOSE_NOTES = """Note.definition.update({
@@ -130,6 +135,52 @@ def test_query_that_adds_an_error_is_rejected(store: EngineStore, text: str, mes
     assert "at main.fsl:" in found
 
 
+@pytest.mark.parametrize(("text", "message"), WARNED, ids=[case[0] for case in WARNED])
+def test_likely_mistake_in_a_predicate_is_a_warning(
+    store: EngineStore, text: str, message: str
+) -> None:
+    response = store.query(text, ADMIN, commit=False)
+    assert 200 == response["status"], response["summary"]
+    assert response["summary"].startswith("warning: Check the ")
+    assert message in response["summary"]
+
+
+def test_warning_about_a_role_is_shown_only_to_an_admin(store: EngineStore) -> None:
+    response = store.query(WARNED[-1][0], "library:server", commit=False)
+    assert (200, "") == (response["status"], response["summary"])
+
+
+def test_push_and_its_diff_report_the_warnings() -> None:
+    store, text = library(), SCHEMA.replace("reader.tier ==", "reader.tire ==")
+    warning = (
+        "Check the membership predicate for `Reader` in role `member`: "
+        "Type `Reader` does not have field `tire`. Did you mean `tier`?"
+    )
+
+    assert f"\nwarning: {warning}\n" in push(store, text, action="diff")["data"]["diff"]
+    assert [warning] == push(store, text, staged=True)["data"]["warnings"]
+    assert [warning] == push(store, text)["data"]["warnings"]
+
+
+@pytest.mark.parametrize(
+    "signature",
+    [
+        "Book | NullBook",
+        "NullBook | Book | Null",
+        "(Book | NullBook)?",
+        "Book | EmptyRef<Book>",
+        "Book | Reader | NullBook | NullReader",
+        "Ref<Reader> | Book | NullBook | String",
+    ],
+)
+def test_union_of_a_document_and_its_null_type_is_a_reference(signature: str) -> None:
+    store = library()
+    store.data(field(f"Array<{signature}>"), ADMIN)
+
+    assert "7" == store.data("Bin.create({ slot: [Book('7')] }).slot[0].id", ADMIN, typecheck=True)
+    assert "constraint_failure" == store.error("Bin.create({ slot: [Loan('7')] })", ADMIN)
+
+
 @pytest.mark.parametrize("text", ACCEPTED)
 def test_valid_change_is_accepted(store: EngineStore, text: str) -> None:
     response = store.query(text, ADMIN, commit=False)
@@ -169,8 +220,7 @@ def test_definition_in_use_can_change_only_with_its_user(used: str, change: str)
         ('Time.now().add(14, "days")', "Date.today()", "Date.today()"),
         ("book: book })", "book: reader })", "reader })"),
         ("book: Ref<Book>): Loan", "book: Ref<Book>): Lone", "Lone"),
-        ("after.book", "after.volume", "volume"),
-        ("reader.tier ==", "reader.level ==", "level"),
+        ("after.book", "later.book", "later"),
         ("thickest() != null", "thinnest() != null", "thinnest"),
     ],
 )
@@ -190,6 +240,32 @@ def test_pushed_error_has_file_line_column_and_hint(
 
 def test_database_without_typechecked_accepts_errors() -> None:
     library(typechecked=False).data(function("() => Ballots.all()"), ADMIN)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Lamp.where(.wats != 60).forEach(.delete())",
+        "Collection.byName('Lamp')!.update({ indexes: { i: { terms: [{ field: '.wats' }] } } })",
+    ],
+)
+@pytest.mark.parametrize("root", [True, False])
+@pytest.mark.parametrize("child", [True, False, None])
+def test_databases_inherit_the_setting_of_the_root(
+    text: str, *, root: bool, child: bool | None
+) -> None:
+    store = EngineStore() if root else EngineStore(typechecked=False)
+    store.data("Database.create({ name: 'a', typechecked: flag })", flag=child)
+    store.data("Database.create({ name: 'b' })", "a:admin")
+    own = root if child is None else child
+
+    for who, is_checked in {"admin": root, "a:admin": own, "a:b:admin": own}.items():
+        store.data(
+            "Collection.create({ name: 'Lamp', fields: { watts: { signature: 'Int' } } })", who
+        )
+        response = store.query(text, who, typecheck=None)
+        assert (400 if is_checked else 200) == response["status"], who
+        assert is_checked == ("Did you mean `watts`?" in response["summary"]), who
 
 
 def test_typechecked_can_be_turned_on_only_without_errors() -> None:
@@ -215,7 +291,7 @@ def test_existing_errors_block_neither_repairs_nor_unrelated_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     store = library()
-    broken = SCHEMA.replace("book.pages > 0", "book.page > 0").replace("after.book", "after.x")
+    broken = SCHEMA.replace("book.pages > 0", "book.page > 0").replace("after.book", "later.book")
     broken += "function broken() { [Gone.all(), lost()] }\n"
     with monkeypatch.context() as patch:
         patch.setattr(schema_changes, "new_type_errors", lambda _: [])

@@ -168,7 +168,7 @@ def test_code_in_the_manual_the_examples_and_the_demo_passes() -> None:
     valid = 0
     for paths in [[demo / "schema.fsl", demo / "documents.fql"], *[[page] for page in pages]]:
         store = EngineStore()
-        store.data("Database.create({ name: 'plain' })")
+        store.data("Database.create({ name: 'plain', typechecked: false })")
         store.data("Database.create({ name: 'checked', typechecked: true })")
         valid += sum(run_in_both(store, *code) for path in paths for code in snippets(path))
     assert valid > 50
