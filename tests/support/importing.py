@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import click
 import httpx
@@ -66,6 +66,7 @@ class ImportHarness:
     who: str = "admin"
     after_batch: Callable[[int], httpx.Response | None] = lambda _: None
     batches_count: int = 0
+    database: ClassVar[tuple[str, ...]] = ()  # the value of `--database`
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
@@ -81,7 +82,7 @@ class ImportHarness:
         @click.command()
         @import_options
         def command(**options: Any) -> None:
-            run(InProcess("http://member", "secret", handle=self.handle), options)
+            run(InProcess("http://member", "secret", self.database, handle=self.handle), options)
 
         arguments = str(source), "--rejects", str(self.rejects_path), *arguments
         result = CliRunner().invoke(command, arguments, catch_exceptions=False)

@@ -48,6 +48,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     datafile_compression: bool
     document_counts: dict[str, int]
     collection_folders: dict[str, str]
+    typechecked: bool
     object_count: int
     object_keys: list[str]
 
@@ -100,6 +101,7 @@ def write_export(
                 for each, folder in zip(start.collections, folders, strict=True)
                 if folder != each.name
             },
+            typechecked=start.typechecked,
             object_count=len(keys),
             object_keys=sorted(keys),
         )

@@ -154,6 +154,11 @@ class Report:
             more = ", ..." if found.count > len(found.places) else ""
             place = f" ({_places_text(found.places)}{more})" if found.places else ""
             yield _printable(f"Note: {collection}{': ' if collection else ''}{text}{place}")
+        if any(kind is NoteKind.SCHEMA_PROBLEM for _, kind, _ in self._notes):
+            yield (
+                "Note: The faulty schema items fail only when they run. Type checking rejects "
+                f"queries and schema changes with such errors. {typechecked_advice(wanted=False)}"
+            )
         for name in self.ignored:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
         if not self.rejected_count and self._rejects_path.is_file():
@@ -203,6 +208,15 @@ class Report:
         for name, *cells in rows:
             aligned = map(str.rjust, cells, widths[1:])
             yield "  ".join([name.ljust(widths[0]), *aligned])
+
+
+def typechecked_advice(*, wanted: bool) -> str:
+    """Return the sentences that explain how to turn type checking on or off."""
+    state, value, start = ("on", "true", "without") if wanted else ("off", "false", "with")
+    return (
+        f'To turn it {state}, run Database.byName("NAME")!.update({{ typechecked: {value} }}) in '
+        f"the parent database. For the root database, start the server {start} --no-typecheck."
+    )
 
 
 def _places_text(places: Sequence[tuple[str, int]]) -> str:

@@ -90,6 +90,10 @@ def run_import(connection: Connection, options: Options) -> int:
         report.warnings += source.warnings
         loader = _Loader(target, options, source, report)
         target.discover_members()
+        if source.typechecked is not None:
+            report.warnings += target.keep_typechecked(
+                wanted=source.typechecked, is_dry_run=options.dry_run
+            )
         loader.load()
         report.problems += options.choices.unused_types(report.surveys)
         _verify(None if options.dry_run else target, source, report)

@@ -62,6 +62,7 @@ class Source:
     ignored: list[str] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    typechecked: bool | None = None  # None if no manifest has the setting, as in Fauna's exports
 
 
 def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Source:
@@ -255,6 +256,8 @@ def _check_manifests(source: Source, manifests: list[dict[str, Any]], *, with_sc
     names |= {posixpath.basename(path) for path in source.schema}
     for manifest in manifests:
         source.collections |= set(_strings(manifest.get("collections")))
+        if with_schema and isinstance(manifest.get("typechecked"), bool):
+            source.typechecked = manifest["typechecked"]
         if isinstance(counts := manifest.get("document_counts"), dict):
             source.document_counts |= {k: v for k, v in counts.items() if type(v) is int}
         source.problems += [

@@ -5,11 +5,13 @@ recognizes a batch that it has already applied.
 """
 
 from collections.abc import Sequence
+from contextlib import closing, suppress
 from typing import Any
 
 import msgspec
 
-from faunadb.cli.cluster_client import ClusterClient
+from faunadb.cli.cluster_client import ClusterClient, RequestRefused
+from faunadb.cli.importer.report import typechecked_advice
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
     PATH,
@@ -23,6 +25,9 @@ COUNTED_PER_QUERY = 100_000
 _COUNT = """let rest = (if (name == null) Credential else Collection(name)).all({ from: ID(from) })
 let next = rest.drop(size).first()
 if (next == null) [rest.count(), null] else [size, next?.id]"""
+_SET_IF_UNSET = """let database = Database.byName(name)!
+let setting = database.typechecked ?? database.update({ typechecked: wanted }).typechecked
+setting == wanted"""
 
 
 class Target(ClusterClient):
@@ -42,8 +47,27 @@ class Target(ClusterClient):
         total, start, read_us = 0, "0", 0
         while start is not None:
             arguments = {"name": name, "from": start, "size": COUNTED_PER_QUERY}
-            body = msgspec.json.encode({"query": _COUNT, "arguments": arguments})
-            response = self.post_json("/query/1", body, dict[str, Any])
+            response = self._query(_COUNT, arguments)
             (count, start), read_us = response["data"], response["txn_ts"]
             total += count
         return total, read_us
+
+    def keep_typechecked(self, *, wanted: bool, is_dry_run: bool) -> list[str]:
+        """Give the database the setting of the source, and return the warnings for the summary.
+
+        A setting in the database's own definition was chosen for it, and is left as it is.
+        """
+        if self._query("Query.isEnvTypechecked()", {})["data"] == wanted:
+            return []
+        text = f"Type checking was {'on' if wanted else 'off'} in the exported database, "
+        path = self._connection.database
+        if path and not is_dry_run:
+            parent = Target(self._connection.in_database(path[:-1]), self._patience_s)
+            with closing(parent), suppress(RequestRefused):
+                if parent._query(_SET_IF_UNSET, {"name": path[-1], "wanted": wanted})["data"]:
+                    return [f"{text}and now is in this one too."]
+        return [f"{text}but is not in this one. {typechecked_advice(wanted=wanted)}"]
+
+    def _query(self, text: str, arguments: dict[str, Any]) -> dict[str, Any]:
+        body = msgspec.json.encode({"query": text, "arguments": arguments})
+        return self.post_json("/query/1", body, dict[str, Any])

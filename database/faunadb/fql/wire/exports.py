@@ -44,6 +44,7 @@ class ExportStart(msgspec.Struct, frozen=True):
     snapshot: ExportSnapshot
     schema_files: dict[str, str]
     collections: tuple[ExportedCollection, ...]
+    typechecked: bool
 
 
 class ExportDetails(msgspec.Struct, frozen=True):

@@ -115,7 +115,7 @@ def _start(rt: Runtime, current: QueryView, snapshot: ExportSnapshot) -> ExportS
     collections = [CREDENTIALS, *rt.schema.collections.values()]
     collections.sort(key=lambda each: -_horizon(current, each.id))
     listed = tuple(ExportedCollection(each.id, each.name) for each in collections)
-    return ExportStart(snapshot, current_files(rt), listed)
+    return ExportStart(snapshot, current_files(rt), listed, rt.context.typechecked)
 
 
 def _page(rt: Runtime, current: QueryView, request: ExportRequest) -> tuple[bytes, ExportDetails]:
