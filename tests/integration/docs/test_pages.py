@@ -162,7 +162,7 @@ def test_databases_guide(tmp_path: Path) -> None:
     output = run_page("how-to/databases.md", tmp_path).splitlines()
 
     responses = [json.loads(line) for line in output if line[:1] == "{"]
-    assert ["unbound_variable", "unauthorized"] == [
+    assert ["invalid_query", "unauthorized"] == [
         response["error"]["code"] for response in responses if "error" in response
     ]
     values = [response["data"] for response in responses if "data" in response]

@@ -68,7 +68,7 @@ def test_tenant_sees_only_its_own_data_on_every_member(tenants: Tenants) -> None
             events = [event for page in client.feed(source) for event in page]
             assert [name] == [event["data"]["of"] for event in events]
         session.query("Order.firstWhere(.n == 100)!.delete()")
-    assert "unbound_variable" == tenants.root.error_code("Order.all()")
+    assert "invalid_query" == tenants.root.error_code("Order.all()")
 
 
 def test_worker_process_evaluates_in_tenant_database(tenants: Tenants) -> None:
