@@ -227,7 +227,9 @@ def metrics() -> Iterator[str]:
         "faunadb_memory_share_bytes": ("share",),
         "faunadb_memory_used_bytes": ("share",),
     }
-    yield _metric_table(render_metrics(member, member, member, member, member), member_labels)
+    yield _metric_table(
+        render_metrics(member, member, member, member, member, standby=member), member_labels
+    )
     operator = Metrics()
     labels = {each.name: getattr(each, "_labelnames", ()) for each in operator.collect()}
     yield "## Operator metrics"

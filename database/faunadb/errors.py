@@ -46,6 +46,12 @@ class QuotaExceeded(InvalidRequest):
     code = "storage_quota_exceeded"
 
 
+class ReadOnlyStandby(InvalidRequest):
+    """The cluster is a standby, which accepts no writes. Nothing was applied."""
+
+    code = "read_only_standby"
+
+
 class Unauthorized(InvalidRequest):
     """The secret is missing or invalid."""
 

@@ -21,16 +21,23 @@ import msgspec
 from faunadb.errors import Corrupt, Malformed, UnsupportedFormat
 from faunadb.model.codec import (
     FEATURE_LEVEL,
+    Command,
+    Demote,
     DisableWrites,
     EnableWrites,
     HashPoint,
     LeaseWorker,
+    Promote,
     RaiseCeiling,
     RaiseFeatureLevel,
     RemoveVersions,
+    Replay,
+    Standby,
     Transaction,
     TransactionBatch,
     decode_payload,
+    highest_us_in,
+    standby_after,
     transactions_in,
 )
 from faunadb.store.catalog.usage import count_pairs, updated_counters
@@ -47,6 +54,7 @@ from faunadb.store.replicated.idempotency import (
     split_request_key,
 )
 from faunadb.store.replicated.metadata import (
+    Promotion,
     StateMetadata,
     lease_worker,
     metadata_pair,
@@ -57,6 +65,7 @@ NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
+_NOT_A_VERSION = "a written key is not a version with the transaction's timestamp"
 _pack_length = struct.Struct(">H").pack
 
 
@@ -137,6 +146,12 @@ class FeatureLevelRaised(msgspec.Struct, frozen=True):
     level: int
 
 
+class RoleChanged(msgspec.Struct, frozen=True):
+    """The outcome of a `Demote` or a `Promote`."""
+
+    index: int
+
+
 class NoopApplied(msgspec.Struct, frozen=True):
     """The outcome of the empty entry that starts a term."""
 
@@ -153,6 +168,7 @@ Outcome = (
     | WritesEnabled
     | WritesDisabled
     | FeatureLevelRaised
+    | RoleChanged
     | NoopApplied
 )
 
@@ -205,10 +221,7 @@ class StateMachine:
         with self._kv.write() as writer:
             batch = _Batch(writer, self._record, self._oldest_request)
             for entry in entries:
-                outcome = batch.apply(entry)
-                outcomes.append(outcome)
-                if isinstance(outcome, Applied):
-                    yield from batch.write(outcome.transactions)
+                outcomes.append((yield from batch.apply(entry)))
                 yield
             check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
@@ -253,6 +266,20 @@ def check_feature_level(level: int, supported_level: int) -> None:
             f"the data requires feature level {level}, but this version supports only "
             f"{supported_level}: start the later version again",
         )
+
+
+def check_replay(replay: Replay, after: Standby) -> None:
+    """Raise `Malformed` if applying `replay` would stop a member or change a served snapshot."""
+    last_ts = after.read_ts
+    for transaction in transactions_in(replay):
+        if transaction.ts <= last_ts:
+            raise Malformed(f"the timestamp {transaction.ts} does not follow {last_ts}")
+        last_ts, suffix = transaction.ts, keys.suffix(transaction.ts)
+        for key, raw in transaction.writes:
+            if raw is not None and not (key.endswith(suffix) and key[0] in _VERSIONED):
+                raise Malformed(_NOT_A_VERSION)
+    if not last_ts <= replay.standby.read_ts <= replay.ceiling:
+        raise Malformed("the read timestamp is not between the last transaction and the ceiling")
 
 
 class StateHash:
@@ -322,37 +349,64 @@ class _Batch:
         self._flush()
         self._writer.put_many([metadata_pair(self.record())])
 
-    def apply(self, entry: LogEntry) -> Outcome:
-        """Apply an entry. For transactions, the caller must then run `write`."""
+    def apply(self, entry: LogEntry) -> Generator[None, None, Outcome]:
+        """Apply an entry, and yield after each step of a large one."""
         term, index = self._applied
         assert entry.index == index + 1, "entries must be applied in order"
         assert entry.term >= term, "the term must not decrease"
         self._applied = (entry.term, entry.index)
         if entry.kind == DATA:
-            return self._apply_data(entry)
-        if entry.kind == CONFIGURATION:
-            payload = bytes(entry.payload)
-            self._record = msgspec.structs.replace(
-                self._record, configuration=payload, configuration_id=self._applied
+            payload = decode_payload(entry.payload)
+            if not isinstance(payload, Transaction | TransactionBatch | Replay):
+                return self._apply_command(entry.index, payload)
+            transactions = transactions_in(payload)
+            yield from (
+                self._replay(payload) if isinstance(payload, Replay) else self._write(transactions)
             )
-            return ConfigurationApplied(entry.index, entry.term, payload)
+            return Applied(entry.index, transactions)
+        if entry.kind == CONFIGURATION:
+            raw = bytes(entry.payload)
+            self._record = msgspec.structs.replace(
+                self._record, configuration=raw, configuration_id=self._applied
+            )
+            return ConfigurationApplied(entry.index, entry.term, raw)
         if entry.kind == NOOP:
             return NoopApplied(entry.index)
         raise Malformed(f"entry {entry.index} is of unknown kind {entry.kind}")
 
-    def _apply_data(self, entry: LogEntry) -> Outcome:
-        index, payload = entry.index, decode_payload(entry.payload)
+    def _replay(self, replay: Replay) -> Iterator[None]:
+        for change in replay.changes:
+            if isinstance(change, RemoveVersions):
+                self._remove_versions(change)
+            else:
+                yield from self._write(transactions_in(change))
+            yield
+        self._move_standby(replay)
+
+    def _move_standby(self, payload: Demote | Promote | Replay) -> None:
+        self._ceiling = max(self._ceiling, highest_us_in(payload))
+        standby = standby_after(self._record.standby, self._applied, payload)
+        self._record = msgspec.structs.replace(self._record, standby=standby)
+        if isinstance(payload, Promote):
+            promotion = Promotion(self._applied[1], payload.ts, self._last_ts)
+            self._record = msgspec.structs.replace(self._record, promotion=promotion)
+
+    def _remove_versions(self, command: RemoveVersions) -> int:
+        self._flush_usage()  # while the ancestors of every database are still recorded
+        pairs = removed_pairs(self._writer, command)
+        self._delete(pairs)
+        return len(pairs)
+
+    def _apply_command(self, index: int, payload: Command) -> Outcome:
         match payload:
-            case Transaction() | TransactionBatch():
-                return Applied(index, transactions_in(payload))
+            case Demote() | Promote():
+                self._move_standby(payload)
+                return RoleChanged(index)
             case RaiseCeiling(ceiling):
                 self._ceiling = max(self._ceiling, ceiling)
                 return CeilingRaised(index, self._ceiling)
             case RemoveVersions():
-                self._flush_usage()  # while the ancestors of every database are still recorded
-                pairs = removed_pairs(self._writer, payload)
-                self._delete(pairs)
-                return VersionsRemoved(index, len(pairs))
+                return VersionsRemoved(index, self._remove_versions(payload))
             case HashPoint():
                 return Hashed(index, self._state_hash())
             case EnableWrites() | DisableWrites() | RaiseFeatureLevel():
@@ -375,7 +429,7 @@ class _Batch:
         self._record = msgspec.structs.replace(self._record, open_for_clients=enabled)
         return WritesEnabled(index) if enabled else WritesDisabled(index)
 
-    def write(self, transactions: Sequence[Transaction]) -> Iterator[None]:
+    def _write(self, transactions: Sequence[Transaction]) -> Iterator[None]:
         """Write the transactions of an entry, and yield after each `STEP_PAIRS_MAX` pairs."""
         for transaction in transactions:
             ts = transaction.ts
@@ -392,9 +446,7 @@ class _Batch:
                         self._flush()
                         yield
                 else:
-                    raise Malformed(
-                        "a written key is not a version with the transaction's timestamp"
-                    )
+                    raise Malformed(_NOT_A_VERSION)
         self._record_requests(transactions)
         oldest = self.oldest_request
         if oldest is not None and oldest < self._last_ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:

@@ -25,12 +25,16 @@ from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_na
 from faunadb.node.admin.models import (
     AdminError,
     ConfirmClockRequest,
+    DemoteRequest,
     InitRequest,
     MembershipRequest,
     OpenRequest,
+    PromoteRequest,
+    ReplayRequest,
     RootSecretSet,
     TransferLeaderRequest,
 )
+from faunadb.raft.entries import ENTRY_BYTES_MAX
 from faunadb.text import shortened
 
 TEXT_CHARACTERS_MAX = 1024  # of each string in a JSON response
@@ -39,7 +43,10 @@ BODY_S = 30.0  # time to receive a request body
 AUDIT_REPEAT_S = 600.0
 _REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
-_ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log", "/read-point"})}  # GET only
+_ALLOWED = {  # by certificate role
+    "backup": frozenset({"GET /cluster", "GET /snapshot", "GET /log", "GET /read-point"}),
+    "replay": frozenset({"GET /cluster", "POST /cluster/replay"}),
+}
 _STATUS: dict[str, int] = {
     "invalid_request": 400,
     "certificate_required": 403,
@@ -51,6 +58,9 @@ _STATUS: dict[str, int] = {
     "change_refused": 409,
     "already_initialized": 409,
     "voters_missing": 409,
+    "promotion_pending": 409,
+    "promotion_refused": 409,
+    "replay_refused": 409,
     "log_gone": 410,
     "request_size_exceeded": 413,
     "waiting": 503,
@@ -88,6 +98,9 @@ class AdminServer:
         app.router.add_post("/cluster/transfer", self._transfer)
         app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
         app.router.add_post("/cluster/drain", self._drain)
+        app.router.add_post("/cluster/demote", self._demote)
+        app.router.add_post("/cluster/promote", self._promote)
+        app.router.add_post("/cluster/replay", self._replay)
         app.router.add_post("/root-secrets", self._root_secrets)
         app.router.add_get("/compaction", self._compaction, allow_head=False)
         app.router.add_post("/compaction", self._compaction)
@@ -139,7 +152,7 @@ class AdminServer:
         if not self._is_of_this_cluster(certificate):
             raise _CertificateRequired
         for role in certificate_roles(certificate):
-            if request.method != "GET" or request.path not in _ALLOWED.get(role, ()):
+            if f"{request.method} {request.path}" not in _ALLOWED.get(role, ()):
                 raise _RoleForbidden(role)
 
     def _auditor(self, request: web.Request) -> Callable[..., None]:
@@ -219,6 +232,25 @@ class AdminServer:
         self._administration.drain()
         self._auditor(request)("member.drain")
         return _json_response({})
+
+    async def _demote(self, request: web.Request) -> web.Response:
+        audit = self._auditor(request)
+        await _read_body(request, DemoteRequest)
+        token = await self._administration.standby.demote()
+        audit("cluster.demote")
+        return _json_response({"token": token})
+
+    async def _promote(self, request: web.Request) -> web.Response:
+        audit, body = self._auditor(request), await _read_body(request, PromoteRequest)
+        promotion = await self._administration.standby.promote(body)
+        audit("cluster.promote", **msgspec.structs.asdict(body))
+        return _json_response({"promotion": promotion})
+
+    async def _replay(self, request: web.Request) -> web.Response:
+        large = request.clone(client_max_size=ENTRY_BYTES_MAX + BODY_BYTES_MAX)
+        body = await _read_body(large, ReplayRequest, msgspec.msgpack.decode)
+        response = await self._administration.standby.replay(body)
+        return web.Response(body=msgspec.msgpack.encode(response))
 
     async def _root_secrets(self, request: web.Request) -> web.Response:
         audit = self._auditor(request)
@@ -302,11 +334,13 @@ class _RoleForbidden(AdminError):
         super().__init__("invalid_request", f"certificate role {role} does not permit this request")
 
 
-async def _read_body(request: web.Request, kind: type[_Body]) -> _Body:
-    """Decode the JSON request body. Raises `AdminError` if it is invalid."""
+async def _read_body(
+    request: web.Request, kind: type[_Body], decode: Callable[..., _Body] = msgspec.json.decode
+) -> _Body:
+    """Decode the request body. Raises `AdminError` if it is invalid."""
     try:
         async with asyncio.timeout(BODY_S):
-            return msgspec.json.decode(await request.read() or b"{}", type=kind)
+            return decode(await request.read() or b"{}", type=kind)
     except TimeoutError:
         raise AdminError("invalid_request", f"the body did not arrive in {BODY_S:g} s") from None
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

@@ -28,7 +28,11 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    PromoteRequest,
+    PromotionReport,
     ReadPointReport,
+    ReplayRequest,
+    ReplayResponse,
     RootSecretSet,
     TransferLeaderRequest,
 )
@@ -123,8 +127,21 @@ class LogStream(msgspec.Struct, frozen=True):
     chunks: AsyncGenerator[bytes, None]
 
 
+class RoleAdministration(Protocol):
+    """The operations that make a cluster a standby or a primary. They may raise `AdminError`."""
+
+    async def demote(self) -> str: ...
+
+    async def promote(self, request: PromoteRequest) -> PromotionReport | None: ...
+
+    async def replay(self, request: ReplayRequest) -> ReplayResponse: ...
+
+
 class Administration(Protocol):
     """The operations of the admin API. All but `metrics` and `ready` may raise `AdminError`."""
+
+    @property
+    def standby(self) -> RoleAdministration: ...
 
     async def cluster(self) -> ClusterReport: ...
 

@@ -4,6 +4,7 @@
         {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries
         gap-{from:020d}-{to:020d}.json           entries that were lost before being archived
         {segment}.damaged                        a record that a segment is damaged
+        promotion-{index:020d}-{ts:020d}         a hint that this entry is a promotion
         read-point.json                          the time up to which the archive is complete
 
 A restore or a quorum recovery starts a new incarnation, and each has its own folder, because its
@@ -32,6 +33,7 @@ from faunadb.raft.records import decode_records, encode_records
 
 SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus one entry
 READ_POINT = "read-point.json"
+PROMOTION = "promotion-"
 GAPS_MAX = 100  # gaps whose preceding read point is kept
 TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
 TimeUs = Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)]
@@ -40,6 +42,7 @@ _SKIPPABLE_FRAME = 0x184D2A50
 _FOLDER = re.compile(r"([0-9]{10})-([0-9a-f]{32})")
 _SEGMENT = re.compile(r"([0-9]{20})-([0-9]{20})-([0-9a-f]{64})\.zst")
 _GAP = re.compile(r"gap-([0-9]{20})-([0-9]{20})\.json")
+_PROMOTION = re.compile(PROMOTION + r"([0-9]{20})-([0-9]{20})")
 
 
 class TargetUnreachable(Exception):
@@ -71,6 +74,16 @@ class Segment(NamedTuple):
     last: int
     sha256: str
     key: str
+
+
+class PromotionHint(NamedTuple):
+    """The index and the time of a `Promote` entry, from which the former source can continue."""
+
+    entry: int
+    ts: int
+
+    def key(self, folder: str) -> str:
+        return f"{folder}/{PROMOTION}{self.entry:020d}-{self.ts:020d}"
 
 
 class Gap(msgspec.Struct, frozen=True):
@@ -122,6 +135,7 @@ class ArchiveListing(NamedTuple):
     segments: tuple[Segment, ...]
     gaps: tuple[Range, ...]
     damaged: frozenset[str] = frozenset()
+    promotions: tuple[PromotionHint, ...] = ()
 
     def damaged_at(self, index: int) -> Segment | None:
         """Return a damaged segment that holds the entry `index`, if there is one."""
@@ -168,15 +182,20 @@ def parse_listing(keys: Iterable[str]) -> ArchiveListing:
     segments: list[Segment] = []
     gaps: list[Range] = []
     damaged: set[str] = set()
+    promotions: list[PromotionHint] = []
     for key in keys:
         name = key.rpartition("/")[2]
         if match := _SEGMENT.fullmatch(name):
             segments.append(Segment(int(match[1]), int(match[2]), match[3], key))
         elif match := _GAP.fullmatch(name):
             gaps.append(Range(int(match[1]), int(match[2])))
+        elif match := _PROMOTION.fullmatch(name):
+            promotions.append(PromotionHint(int(match[1]), int(match[2])))
         elif name.endswith(DAMAGED):
             damaged.add(key.removesuffix(DAMAGED))
-    return ArchiveListing(tuple(sorted(segments)), tuple(sorted(gaps)), frozenset(damaged))
+    return ArchiveListing(
+        tuple(sorted(segments)), tuple(sorted(gaps)), frozenset(damaged), tuple(sorted(promotions))
+    )
 
 
 def encode_segment(

@@ -7,6 +7,7 @@ segments, because its first backup may still be in progress, until a later incar
 Invariants:
 - Objects are deleted oldest first, so an interruption leaves no hole.
 - The newest segment is always kept.
+- The segments from a promotion on are kept for a day, so that the former source can follow them.
 - If any manifest is unreadable, nothing is deleted, because the entries it needs are unknown.
 - A backup that has no key or an unknown one keeps its segments, but never causes a deletion.
 
@@ -16,6 +17,7 @@ Note: every timestamp in a deleted segment is below the timestamp ceiling of eve
 
 import asyncio
 import sys
+import time
 from collections.abc import Callable
 
 from faunadb.backup.archive_format import (
@@ -33,6 +35,7 @@ from faunadb.backup.verify import decode_backup_manifest, find_manifest
 from faunadb.errors import Corrupt
 
 INTERVAL_S = 3600.0
+PROMOTION_KEPT_US = 86_400 * 1_000_000
 
 
 async def trim_periodically(
@@ -92,7 +95,10 @@ def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> d
 
 def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:
     """Return the keys of the segments and records that end at or before `index`."""
+    kept_from_us = time.time_ns() // 1000 - PROMOTION_KEPT_US
+    index = min([index, *(each.entry - 1 for each in listing.promotions if each.ts > kept_from_us)])
     obsolete = [(each.last, each.key) for each in listing.segments[:-1] if each.last <= index]
     obsolete += [(last, key + DAMAGED) for last, key in obsolete if key in listing.damaged]
     obsolete += [(gap.last, gap_key(folder, gap)) for gap in listing.gaps if gap.last <= index]
+    obsolete += [(p.entry, p.key(folder)) for p in listing.promotions if p.entry <= index]
     return [key for _, key in sorted(obsolete)]

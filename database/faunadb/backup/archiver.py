@@ -22,6 +22,7 @@ the others. An unreachable member may still have the entries.
 """
 
 import asyncio
+import math
 import time
 from collections import deque
 from collections.abc import Callable
@@ -36,6 +37,7 @@ from faunadb.backup.archive_format import (
     ArchiveListing,
     Gap,
     Incarnation,
+    PromotionHint,
     Range,
     ReadPointRecord,
     archive_folder,
@@ -59,7 +61,14 @@ from faunadb.backup.manifest import LOG, MIB
 from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.replay import stored_read_point
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import Payload, RaiseCeiling, decode_payload, transactions_in
+from faunadb.model.codec import (
+    Payload,
+    Promote,
+    RaiseCeiling,
+    changes_role,
+    decode_payload,
+    transactions_in,
+)
 from faunadb.node.admin.models import ReadPointReport
 from faunadb.raft.entries import Entry, EntryKind
 
@@ -309,6 +318,8 @@ class Archiver:
             self._has_only_ceilings = all(isinstance(_payload(e), RaiseCeiling) for e in entries)
         if not self._entries:
             self._oldest_s = time.monotonic()
+        if _role_changes(entries):  # A switchover waits for this segment.
+            self._oldest_s = -math.inf
         self._entries += entries
         self._bytes += sum(len(entry.raw) for entry in entries)
         self._suspected_gap = None
@@ -364,6 +375,9 @@ class Archiver:
 
     def _put(self, folder: str, entries: list[Entry]) -> int:
         segment, block = encode_segment(folder, entries, self._salt)
+        for entry in _role_changes(entries):
+            if isinstance(payload := _payload(entry), Promote):
+                self._objects.put(PromotionHint(entry.index, payload.ts).key(folder), b"\n")
         self._objects.put(segment.key, block)
         self._status.archived_bytes += len(block)
         return segment.last
@@ -456,6 +470,10 @@ def _newest_reported(survey: Survey) -> Incarnation:
     if any(each.number == newest.number and each != newest for each in found):
         raise MemberFailed(f"members disagree about the salt of incarnation {newest.number}")
     return newest
+
+
+def _role_changes(entries: list[Entry]) -> list[Entry]:
+    return [each for each in entries if each.kind is EntryKind.DATA and changes_role(each.payload)]
 
 
 def _last_ts(entries: list[Entry]) -> int:

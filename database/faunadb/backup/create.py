@@ -226,6 +226,7 @@ def _build_manifest(
         last_ts=record.last_ts,
         ceiling=record.ceiling,
         open_for_clients=record.open_for_clients,
+        demoted_us=record.demoted_us,
         feature_level=record.feature_level,
         state_hash=record.state_hash.hex(),
         pairs=sum(part.pairs for part in parts),

@@ -65,8 +65,8 @@ class EncryptedStore:
             )
         return block
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        return self._objects.list(prefix)
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        return self._objects.list(prefix, after)
 
     def delete(self, key: str) -> None:
         self._objects.delete(key)

@@ -1,16 +1,19 @@
-"""The archiver's client for the admin API: discovers members and reads their committed log.
+"""The admin API client of the archiver and the replayer, which discovers the members.
 
 `survey` sends `GET /cluster` to all known members concurrently. It starts with the configured
 addresses, learns the leader from followers, and learns the other members from the leader's
 committed configuration. Survey results are never cached. `rank_members` prefers an up-to-date
 follower to the leader. `read` fetches entries with `GET /log?from=INDEX`, and `read_point` sends
-`GET /read-point`.
+`GET /read-point`. `replay` sends `POST /cluster/replay` to the leader of a standby.
 
 Note: member names in the configuration refer to the peer port. Every discovered member is assumed
 to use the same admin port as the first configured address.
 """
 
+import asyncio
+import io
 from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple, Self
@@ -23,7 +26,7 @@ from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.net.admin_client import AdminClient
 from faunadb.net.tls import RenewingContext, with_port
-from faunadb.node.admin.models import ReadPointReport
+from faunadb.node.admin.models import AdminError, ReadPointReport, ReplayRequest, ReplayResponse
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
@@ -93,6 +96,7 @@ class LogSource:
         self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._client: AdminClient | None = None
+        self._leader = ""  # the address that accepted the last replay request
         # Returns the incarnation salt and the last archived index, which each survey reports so
         # that the members keep the later entries. The salt is empty until the store is listed.
         self.archived: Callable[[], tuple[str, int]] | None = None
@@ -153,6 +157,35 @@ class LogSource:
             return msgspec.convert(body, ReadPointReport)
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
+
+    async def replay(self, request: ReplayRequest) -> ReplayResponse:
+        """Send a request to the leader. Raises `MemberFailed`, or `AdminError` for a refusal."""
+        address = self._leader
+        try:
+            address = address or await self._find_leader()
+            url, data = f"https://{address}/cluster/replay", msgspec.msgpack.encode(request)
+            async with (
+                asyncio.timeout(READ_TIMEOUT_S if request.payload else SURVEY_TIMEOUT_S),
+                self._open().stream(url, method="POST", data=io.BytesIO(data)) as response,
+            ):
+                if response.status == 200:
+                    self._leader = address
+                    return msgspec.msgpack.decode(await response.read(), type=ReplayResponse)
+                error = (await response.json())["error"]
+        except (aiohttp.ClientError, OSError, ValueError, KeyError, msgspec.MsgspecError) as cause:
+            error = {"code": "", "message": str(cause) or "request timed out"}
+        if error["code"] == "replay_refused":
+            raise AdminError("replay_refused", error["message"])
+        self._leader = ""
+        raise MemberFailed(f"{address}: {error['message']}")
+
+    async def _find_leader(self) -> str:
+        survey = await self.survey()
+        leaders = [each for each in survey.members if each.is_leader]
+        if not leaders:
+            unreachable = ", ".join(survey.unreachable) or "none"
+            raise MemberFailed(f"no member is the leader (unreachable: {unreachable})")
+        return max(leaders, key=attrgetter("incarnation", "commit")).address
 
     def _open(self) -> AdminClient:
         """Return the client, which the first call creates. Raises OSError."""

@@ -70,6 +70,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     last_ts: int
     ceiling: int
     open_for_clients: bool
+    demoted_us: int = 0  # see `StateMetadata.demoted_us`
     feature_level: int
     state_hash: str
     pairs: int

@@ -98,8 +98,8 @@ class ObjectStore(Protocol):
         """Read an object. Raises `ObjectMissing`, or `StoreFailed` if it exceeds `bytes_max`."""
         ...
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        """Yield all objects under the folder `prefix`, recursively and in no particular order."""
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        """Yield the objects under the folder `prefix` whose keys sort after `after`, unordered."""
         ...
 
     def delete(self, key: str) -> None:
@@ -304,9 +304,10 @@ class CloudObjectStore:
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        folder = prefix.rstrip("/") or None
         try:
-            for page in obstore.list(self._client(), prefix.rstrip("/") or None):
+            for page in obstore.list(self._client(), folder, offset=after or None):
                 for found in page:
                     yield StoredObject(found["path"], found["size"])
         except (BaseError, OSError) as error:
@@ -397,8 +398,9 @@ class Subfolder:
     def get(self, key: str, bytes_max: int) -> memoryview:
         return self._objects.get(self._prefix + key, bytes_max)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        for key, size_bytes in self._objects.list(self._prefix + prefix):
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        after = after and self._prefix + after
+        for key, size_bytes in self._objects.list(self._prefix + prefix, after):
             yield StoredObject(key.removeprefix(self._prefix), size_bytes)
 
     def delete(self, key: str) -> None:
@@ -440,18 +442,16 @@ class FolderObjectStore:
             raise StoreFailed(f"{self._root / key} has more than {bytes_max} bytes")
         return memoryview(data)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
         """Yield the objects under `prefix`. Objects deleted concurrently may or may not appear."""
         with self._translate_errors(prefix):
             for folder, below, names in os.walk(self._root / prefix, onerror=_raise_unless_gone):
                 below[:] = (each for each in below if each != "lost+found")  # only root can read it
                 for name in names:
                     path = Path(folder) / name
-                    try:
-                        size_bytes = path.stat().st_size
-                    except FileNotFoundError:
-                        continue
-                    yield StoredObject(str(path.relative_to(self._root)), size_bytes)
+                    if (key := str(path.relative_to(self._root))) > after:
+                        with contextlib.suppress(FileNotFoundError):
+                            yield StoredObject(key, path.stat().st_size)
 
     def delete(self, key: str) -> None:
         """Delete an object and any parent folders that become empty."""

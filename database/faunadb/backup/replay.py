@@ -47,9 +47,9 @@ from faunadb.errors import Corrupt, Malformed, UnsupportedFormat, check_format
 from faunadb.model.codec import (
     FORMAT_VERSION,
     Payload,
-    RaiseCeiling,
     decode_payload,
     encode_payload,
+    highest_us_in,
     payload_of,
     transactions_in,
 )
@@ -187,9 +187,7 @@ def summarize_entries(entries: Sequence[Entry]) -> SegmentSummary:
     payloads = [_payload(entry) for entry in entries]
     transactions = [each for payload in payloads for each in transactions_in(payload)]
     last_ts = max((each.ts for each in transactions), default=0)
-    raises = [payload for payload in payloads if isinstance(payload, RaiseCeiling)]
-    ceilings = [each.ceiling for each in transactions] + [each.ceiling for each in raises]
-    return SegmentSummary(last_ts, max([last_ts, *ceilings]))
+    return SegmentSummary(last_ts, max(map(highest_us_in, payloads), default=0))
 
 
 def claimed_summary(refused: Refused) -> SegmentSummary | None:

@@ -22,6 +22,7 @@ from contextlib import closing, suppress
 
 import msgspec
 
+from faunadb.backup.archive_format import Incarnation, archive_folder
 from faunadb.backup.manifest import Manifest
 from faunadb.backup.parts import Pair, iter_copy_pairs
 from faunadb.disk.checkpoint import NAME as CHECKPOINT
@@ -41,7 +42,7 @@ from faunadb.disk.state_dirs import state_path
 from faunadb.disk.wal.scan import scan_log
 from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
-from faunadb.model.codec import FEATURE_LEVEL
+from faunadb.model.codec import FEATURE_LEVEL, Standby
 from faunadb.ports import CURSOR_KEY_BYTES, Files, Identity, LogRestart
 from faunadb.raft.entries import (
     Configuration,
@@ -96,6 +97,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     # The request from which the backup and the target were selected; "" if both were given.
     query: str = ""
     subfolder: str = ""  # the folder of the store in which the query found the backup
+    is_standby: bool = False  # the cluster goes on to follow the archive that it was restored from
 
 
 class RestoreResult(msgspec.Struct, frozen=True):
@@ -233,13 +235,13 @@ class Restorer:
             load_backup(engine, manifest, base)
             if replay is not None:
                 replay(engine)
-            metadata = self._configure(engine, identity)
+            metadata = self._configure(engine, identity, manifest)
             state = LiveState(engine, _STATE_NUMBER)
             due_bytes = checkpoint_bytes(self._limits.segment_bytes)
             checkpoints = Checkpointer(self._files, state, _describe, due_bytes=due_bytes)
         return metadata, checkpoints.durable.description.applied
 
-    def _configure(self, engine: Engine, identity: Identity) -> StateMetadata:
+    def _configure(self, engine: Engine, identity: Identity, manifest: Manifest) -> StateMetadata:
         """Make this member the only voter and disable client writes."""
         with engine.read() as reader:
             metadata = describe_state(reader)
@@ -252,10 +254,18 @@ class Restorer:
             ceiling=max(self._ceiling(metadata), metadata.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
+            standby=self._standby(manifest, metadata) if self._options.is_standby else None,
+            promotion=None,
         )
         with engine.write() as writer:
             writer.put_many([metadata_pair(metadata)])
         return metadata
+
+    def _standby(self, manifest: Manifest, metadata: StateMetadata) -> Standby:
+        incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
+        source = f"{self._options.subfolder}/{archive_folder(manifest.cluster_id, incarnation)}"
+        read_ts = max(metadata.last_ts, metadata.demoted_us)
+        return Standby(source.lstrip("/"), *metadata.applied, read_ts, metadata.demoted_us)
 
     def _ceiling(self, metadata: StateMetadata) -> int:
         """Return the backup's timestamp ceiling, unless a new cluster can start at the right time.
@@ -316,6 +326,7 @@ def load_backup(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) 
         ceiling=manifest.ceiling,
         state_hash=bytes.fromhex(manifest.state_hash),
         feature_level=manifest.feature_level,
+        standby=Standby("", 0, 0, 0, manifest.demoted_us) if manifest.demoted_us else None,
     )
     for pairs in base:
         metadata = metadata.with_sizes(pairs)

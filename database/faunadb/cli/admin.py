@@ -118,6 +118,64 @@ def confirm_clock(**connection: Any) -> None:
     print_json(call(**connection, path="/cluster/confirm-clock", body={}))
 
 
+@click.command()
+@endpoint_options
+def demote(**connection: Any) -> None:
+    """Make the cluster a read-only standby, and print the token for promoting its successor.
+
+    Keep the archiver running, because the successor needs the last entries of the log. Only
+    `faunadb promote` makes the cluster writable again.
+    """
+    print_json(call(**connection, path="/cluster/demote", body={}))
+
+
+@click.command()
+@endpoint_options
+@click.option(
+    "--token",
+    default="",
+    help="Wait for the demotion of the source that printed this token. No write is lost.",
+)
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Promote without a token. Nothing stops the source, so make sure that it is not running.",
+)
+@click.option(
+    "--target-time",
+    default="",
+    metavar="RFC3339",
+    help="Leave out the transactions after this time, which a delayed standby has not applied.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Promote even if the object store is unreachable or the replay has stopped.",
+)
+def promote(
+    token: str, target_time: str, *, accept_data_loss: bool, force: bool, **connection: Any
+) -> None:
+    """Make a standby writable, once it has applied the archive of its source.
+
+    The command waits for as long as that takes. To withdraw the promotion, interrupt it.
+    """
+    from faunadb.backup.replay import format_time, parse_time  # noqa: PLC0415 - keeps --help fast
+
+    try:
+        target_ts = parse_time(target_time) if target_time else 0
+    except ValueError as error:
+        raise click.UsageError(f"--target-time: {error}") from None
+    body = {"token": token, "accept_data_loss": accept_data_loss}
+    body |= {"target_ts": target_ts, "force": force}
+    shown = ""
+    while "error" in (response := call(**connection, path="/cluster/promote", body=body)):
+        if (message := response["error"]["message"]) != shown:
+            click.echo(f"Waiting: {(shown := message)}", err=True)
+    if promotion := response["promotion"]:
+        promotion["last_transaction_time"] = format_time(promotion["last_ts"])
+    print_json(response)
+
+
 @click.group()
 def member() -> None:
     """Add, promote, remove and replace members."""
@@ -215,10 +273,15 @@ def call(
     path: str,
     body: dict[str, Any] | None = None,
 ) -> Any:
-    """Send a GET, or a POST if `body` is given, and return the JSON response. Exit on failure."""
+    """Send a GET, or a POST if `body` is given, and return the JSON response.
+
+    Exits on any error but `promotion_pending`, after which the request must be repeated.
+    """
     code, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
     if code != 200:
         error_body = response.get("error", {}) if isinstance(response, dict) else {}
+        if error_body.get("code") == "promotion_pending":
+            return response
         fail(
             1,
             str(error_body.get("code", code)),
@@ -287,4 +350,7 @@ async def _request(
         return await client.post(url, body, timeout_s=TIMEOUT_S, server_name=server_name)
 
 
-ADMIN_COMMANDS = (init, enable_writes, status, transfer_leader, confirm_clock, member, inspect)
+ADMIN_COMMANDS = (
+    *(init, enable_writes, status, transfer_leader, confirm_clock),
+    *(demote, promote, member, inspect),
+)

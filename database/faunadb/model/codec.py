@@ -286,6 +286,53 @@ class RaiseFeatureLevel(msgspec.Struct, frozen=True, tag=8, array_like=True):
     level: int
 
 
+class Standby(msgspec.Struct, frozen=True, array_like=True):
+    """The position of a standby cluster, which accepts no writes (safety rule 37).
+
+    - `source` is the folder of the log archive that it follows. It is "" after a demotion.
+    - `term` and `index` are the last replayed entry of that log, or else the `Demote` entry.
+    - `read_ts` is the timestamp of its reads. It has every transaction up to that time.
+    - `demoted_us` is the time of the demotion with which the data ends, or 0.
+    """
+
+    source: str
+    term: int
+    index: int
+    read_ts: int
+    demoted_us: int = 0
+
+
+class Demote(msgspec.Struct, frozen=True, tag=11, array_like=True):
+    """A command that makes the cluster a standby. `ts` is the last timestamp that it has issued."""
+
+    ts: int
+
+
+class Promote(msgspec.Struct, frozen=True, tag=12, array_like=True):
+    """A command that makes a standby a primary, whose transactions are all later than `ts`.
+
+    Another cluster whose data has the same `state_hash` can follow the log from this entry on.
+    """
+
+    ts: int
+    state_hash: bytes
+
+
+Change = Transaction | AuditedTransaction | TransactionBatch | RemoveVersions
+
+
+class Replay(msgspec.Struct, frozen=True, tag=13, array_like=True):
+    """The changes in consecutive entries of a standby's source, and the position after them.
+
+    Each change is applied as the source applied it, so the state hashes stay equal. `ceiling` is
+    the source's timestamp ceiling, and is not below `standby.read_ts`.
+    """
+
+    standby: Standby
+    ceiling: int
+    changes: tuple[Change, ...]
+
+
 Command = (
     RaiseCeiling
     | RemoveVersions
@@ -294,10 +341,13 @@ Command = (
     | LeaseWorker
     | DisableWrites
     | RaiseFeatureLevel
+    | Demote
+    | Promote
 )
-Payload = Transaction | AuditedTransaction | TransactionBatch | Command
+Payload = Transaction | AuditedTransaction | TransactionBatch | Replay | Command
 _VERSION_BYTE = bytes((FORMAT_VERSION,))
 _AUDITED_TAG = AuditedTransaction.__struct_config__.tag
+_ROLE_TAGS = Demote.__struct_config__.tag, Promote.__struct_config__.tag
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
 
@@ -321,10 +371,36 @@ def transactions_in(payload: Payload | None) -> tuple[Transaction, ...]:
     """Return the transactions of a payload in log order. A command has none."""
     if isinstance(payload, TransactionBatch):
         return payload.transactions
+    if isinstance(payload, Replay):
+        return tuple([each for change in payload.changes for each in transactions_in(change)])
     return (payload,) if isinstance(payload, Transaction) else ()
 
 
-def payload_of(transactions: Sequence[Transaction]) -> Payload:
+def highest_us_in(payload: Payload | None) -> int:
+    """Return the highest timestamp or ceiling in a payload, or 0 if it has none."""
+    match payload:
+        case RaiseCeiling() | Replay():
+            return payload.ceiling
+        case Demote(ts) | Promote(ts):
+            return ts
+    return max([max(each.ts, each.ceiling) for each in transactions_in(payload)], default=0)
+
+
+def standby_after(
+    standby: Standby | None, entry: tuple[int, int], payload: Payload | None
+) -> Standby | None:
+    """Return a cluster's position after its own `entry`, or None if it is then a primary."""
+    match payload:
+        case Demote(ts):
+            return Standby("", *entry, ts, ts)
+        case Replay():
+            return payload.standby
+        case Promote():
+            return None
+    return standby
+
+
+def payload_of(transactions: Sequence[Transaction]) -> Transaction | TransactionBatch:
     """Return the payload that holds one or more transactions."""
     return transactions[0] if len(transactions) == 1 else TransactionBatch(tuple(transactions))
 
@@ -332,6 +408,11 @@ def payload_of(transactions: Sequence[Transaction]) -> Payload:
 def is_audited(data: bytes | memoryview) -> bool:
     """Return whether an encoded payload is an `AuditedTransaction`."""
     return data[2] == _AUDITED_TAG  # after the format version and the array's header
+
+
+def changes_role(data: bytes | memoryview) -> bool:
+    """Return whether an encoded payload is a `Demote` or a `Promote`."""
+    return len(data) > 2 and data[0] == FORMAT_VERSION and data[2] in _ROLE_TAGS
 
 
 def decode_audit(data: bytes | memoryview) -> tuple[int, bytes]:

@@ -77,10 +77,10 @@ class AdminClient:
         return [task.result() for task in tasks]
 
     def stream(
-        self, url: str, **options: Any
+        self, url: str, *, method: str = "GET", **options: Any
     ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        """Send a GET whose body the caller reads. The options and the exceptions are aiohttp's."""
-        return self._session.get(url, ssl=self._tls(), **options)
+        """Send a request whose response the caller reads. Options and exceptions are aiohttp's."""
+        return self._session.request(method, url, ssl=self._tls(), **options)
 
     async def _report(self, address: str, timeout_s: float, query: str) -> MemberReport:
         try:

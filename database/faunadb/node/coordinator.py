@@ -196,7 +196,7 @@ class Coordinator:
         leader = self._leadership.leader
         assert leader is not None
         leader.feature_levels.record(member, supported)
-        configuration, current = self._core.configuration.value, self._state.feature_level
+        configuration, current = self._core.configuration.value, self._state.record.feature_level
         level = leader.feature_levels.next_level(self._own_id, configuration, current)
         if level is not None:
             leader.propose(RaiseFeatureLevel(level))

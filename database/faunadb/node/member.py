@@ -114,7 +114,7 @@ class Member:
         self.readiness = Readiness()
         self.tenant_admission = TenantAdmission(memory)
         self.disk_admission = DiskAdmission(self.own_id, core, snapshots)
-        self.callers = Callers(state, engine, clock)
+        self.callers = Callers(state, engine, clock, cluster_clock)
         self.reads = LocalReads(state, self.callers, engine, workers, clock, memory=memory)
         self.leadership = Leadership(
             core=core,

@@ -126,6 +126,8 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     build: BuildStep | None = None  # set only by the leader, for a step of an index build
     explain: bool = False  # include the plans in the statistics, and hints in the summary
     is_bulk: bool = False  # `body` is that of a request to `/bulk/1`
+    # Set by a member of a standby: the current time, by which credentials expire. Otherwise 0.
+    now_us: int = 0
 
 
 class Access(Enum):

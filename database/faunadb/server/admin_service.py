@@ -136,4 +136,5 @@ class AdminService(MemberAdmin):
             self._context.disk(),
             self._credentials,
             self._root_secrets,
+            standby=self.standby.report(self.node.member) if self.node else None,
         )

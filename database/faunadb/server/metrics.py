@@ -21,7 +21,8 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.cache import CACHES, MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.net.tls import Credentials
-from faunadb.node.admin.models import DiskReport
+from faunadb.node.admin.models import DiskReport, StandbyReport
+from faunadb.node.admin.standby import REPLAYER_SILENT_S
 from faunadb.node.member import TICK_S
 from faunadb.raft.events import Role
 from faunadb.server.root_secrets import RootSecrets
@@ -350,8 +351,10 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield _gauge(
         "accepting_writes",
-        "1 if client writes are enabled and there is disk space for them.",
-        member.state.is_open and member.disk_admission.level().label == "all",
+        "1 if client writes are enabled, this is no standby, and there is disk space for them.",
+        member.state.is_open
+        and member.state.record.standby is None
+        and member.disk_admission.level().label == "all",
     )
 
 
@@ -434,16 +437,46 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
     )
 
 
+class _StandbyCollector:
+    def __init__(self, standby: StandbyReport | None) -> None:
+        self._standby = standby
+
+    def collect(self) -> Iterator[Metric]:
+        standby = self._standby
+        yield _gauge("standby", "1 if the cluster is a standby.", standby is not None)
+        if standby is None:
+            return
+        yield _gauge(
+            "standby_lag_seconds",
+            "Age of the data that this member of a standby serves, including the configured delay.",
+            standby.lag_ms / 1000,
+        )
+        if replay := standby.replay:
+            yield _gauge(
+                "standby_delay_seconds",
+                "The configured delay of a standby. Reported by the leader.",
+                replay.delay_s,
+            )
+            yield _gauge(
+                "standby_replaying",
+                "1 if the replayer is running and has no problem. Reported by the leader.",
+                replay.state == "replaying" and replay.age_ms < REPLAYER_SILENT_S * 1000,
+            )
+
+
 def render_metrics(
     running: RunningMember | None,
     http_state: ServerState,
     disk: DiskReport,
     credentials: Credentials,
     root_secrets: RootSecrets,
+    *,
+    standby: StandbyReport | None = None,
 ) -> bytes:
     """Return all metrics in the Prometheus text format."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(running, http_state, disk))
+    registry.register(_StandbyCollector(standby))
     registry.register(_CertificateCollector(credentials))
     registry.register(_RootSecretCollector(root_secrets))
     ProcessCollector(registry=registry)

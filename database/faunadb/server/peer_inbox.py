@@ -73,7 +73,7 @@ class PeerInbox:
     @property
     def feature_level(self) -> int:
         running = self._context.running
-        return running.state.feature_level if running is not None else FEATURE_LEVEL_BASE
+        return running.state.record.feature_level if running is not None else FEATURE_LEVEL_BASE
 
     def on_snapshot(self, sender: MemberId, meta: SnapshotMeta) -> bool:
         """Pass a received, durable snapshot to Raft, and return whether Raft will install it."""

@@ -155,8 +155,8 @@ class CrashingObjectStore:
     def get(self, key: str, bytes_max: int) -> memoryview:
         return self._objects.get(key, bytes_max)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        return self._objects.list(prefix)
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        return self._objects.list(prefix, after)
 
     def _run_write(self, operation: Callable[[], None]) -> None:
         self._remaining -= 1

@@ -378,6 +378,7 @@ def cluster(
     count: int,
     *,
     formed: bool = True,
+    started: bool = True,
     programs: Mapping[int, Sequence[str]] | None = None,
     environments: Mapping[int, Mapping[str, str]] | None = None,
     member_addresses: Sequence[MemberAddress] | None = None,
@@ -387,6 +388,7 @@ def cluster(
 ) -> Iterator[Cluster]:
     """Run `count` members. With `formed`, they are voters that accept writes.
 
+    Without `started`, the caller starts them.
     `programs` and `environments` are keyed by member ID. `member_addresses` defaults to free
     loopback addresses. `folder` is removed on exit. With `https`, clients must trust `tls/ca.crt`
     in that folder. `arguments` are added to the command line of every member.
@@ -415,7 +417,7 @@ def cluster(
         )
         result.members.append(member)
     try:
-        for member in result.members:
+        for member in result.members if started else ():
             member.start()
         if formed:
             result.form()

@@ -69,10 +69,12 @@ class MemoryObjectStore:
             raise ObjectMissing(key)
         return memoryview(self.data[key])
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
         self._begin("read")
         found = [key for key in self.data if key.startswith(f"{prefix}/".lstrip("/"))]
-        return iter([StoredObject(key, len(self.data[key])) for key in sorted(found)])
+        return iter(
+            [StoredObject(key, len(self.data[key])) for key in sorted(found) if key > after]
+        )
 
     def delete(self, key: str) -> None:
         self._begin("write")

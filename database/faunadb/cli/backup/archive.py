@@ -1,6 +1,7 @@
-"""The `faunadb archive` process, which continuously copies a cluster's log to an object store.
+"""The processes that copy a log to an object store, and from there to a standby cluster.
 
-It also applies archive retention and serves three endpoints:
+`faunadb replay` reports its state to the standby's leader, and has no endpoints. `faunadb archive`
+also applies archive retention and serves three endpoints:
 
     GET /readyz   200 while the archive lags by at most 60 s, and always with --check-only
     GET /status   archived_index, archived_ts, read_point_ts, commit, lag_s, gaps, problem, recovery
@@ -13,6 +14,7 @@ import asyncio
 import os
 import signal
 import sys
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +30,8 @@ from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.monitor.checker import StoreChecker
 from faunadb.backup.monitor.metrics import render_archiver_metrics
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
+from faunadb.backup.standby.replayer import Replayer
+from faunadb.backup.standby.source import SourceSelector
 from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.process.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.process.log import Logger
@@ -38,10 +42,27 @@ FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period
 
 def run_archive(options: dict[str, Any]) -> None:
     """Archive the log until SIGTERM or SIGINT. Exit with an error code if archiving cannot run."""
+    try:
+        options["listen"] = Address.parse(options["listen"])
+    except ValueError as error:
+        fail(USAGE, "usage", str(error))
+    _run(options, _archive)
+
+
+def run_replay(options: dict[str, Any]) -> None:
+    """Replay an archive until SIGTERM or SIGINT. Exit with an error code if that cannot run."""
+    _run(options, _replay)
+
+
+def _run(
+    options: dict[str, Any],
+    work: Callable[[dict[str, Any], list[str], ObjectStore], Coroutine[None, None, None]],
+) -> None:
     members = [address for address in options["members"].split(",") if address.strip()]
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
-        listen = Address.parse(options["listen"])
+        if options.get("from_cluster_id"):
+            options["from_cluster_id"] = check_cluster_id(options["from_cluster_id"])
         store = open_store(options["store"], options["credentials_dir"], options["ca_file"])
         objects = EncryptedStore(store, options["encryption_key_dir"])
     except (InvalidStoreConfig, ValueError) as error:
@@ -52,7 +73,7 @@ def run_archive(options: dict[str, Any]) -> None:
         fail(USAGE, "usage", "--members must list at least one admin API address")
     failure: BaseException | None = None
     try:
-        asyncio.run(_archive(options, members, listen, objects))
+        asyncio.run(work(options, members, objects))
     except* OSError as group:
         # exiting here would wrap SystemExit in an exception group
         failure = primary_exception(group)
@@ -60,13 +81,27 @@ def run_archive(options: dict[str, Any]) -> None:
         fail(IO_ERROR, "io", str(failure))
 
 
-async def _archive(
-    options: dict[str, Any], members: list[str], listen: Address, objects: ObjectStore
-) -> None:
-    stopped = asyncio.Event()
-    loop = asyncio.get_running_loop()
+def _on_stop_signal(handler: Callable[[], object]) -> None:
     for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, stopped.set)
+        asyncio.get_running_loop().add_signal_handler(signal_number, handler)
+
+
+def _exit_now() -> None:
+    sys.stderr.flush()
+    os._exit(0)  # a normal exit would wait for threads that are blocked on the object store
+
+
+async def _replay(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
+    _on_stop_signal(_exit_now)
+    own_id, logger = options["cluster_id"], Logger(options["log_format"], "replay")
+    selector = SourceSelector(own_id, options["from_cluster"], options["from_cluster_id"])
+    async with LogSource(members, options["tls_dir"], own_id) as link:
+        await Replayer(objects, link, selector, options["delay"], logger.event).run()
+
+
+async def _archive(options: dict[str, Any], members: list[str], objects: ObjectStore) -> None:
+    stopped, listen = asyncio.Event(), options["listen"]
+    _on_stop_signal(stopped.set)
     limits = ArchiveLimits(options["segment_mib"] * MIB, options["flush_interval"])
     logger = Logger(options["log_format"], "archive")
     tls_dir: Path = options["tls_dir"]
@@ -110,8 +145,7 @@ async def _archive(
                 level="warning",
                 error=str(error) or "the object store did not respond in time",
             )
-        sys.stderr.flush()
-        os._exit(0)  # a normal exit would wait for threads that are blocked on the object store
+        _exit_now()
 
 
 def _position(archive: Archiver) -> tuple[str, int]:

@@ -49,6 +49,32 @@ def _key_option(command: Any) -> Any:
     )(command)
 
 
+def _member_options(command: Any) -> Any:
+    command = click.option(
+        "--tls-dir",
+        required=True,
+        type=_EXISTING_DIRECTORY,
+        envvar="FAUNADB_TLS_DIR",
+        help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
+    )(command)
+    return click.option(
+        "--members",
+        required=True,
+        metavar="HOST:8444[,…]",
+        help="Comma-separated admin API addresses of the members.",
+    )(command)
+
+
+def _delay_option(command: Any) -> Any:
+    return click.option(
+        "--delay",
+        type=click.IntRange(0, 366 * 86_400),
+        default=0,
+        metavar="SECONDS",
+        help="Keep the standby this far behind its source, so that a mistake can be undone.",
+    )(command)
+
+
 def _backup_id_option(command: Any) -> Any:
     return click.option(
         "--backup-id", required=True, help="Name of the backup in the object store."
@@ -71,19 +97,7 @@ def _scratch_dir_option(command: Any) -> Any:
 
 
 @click.command()
-@click.option(
-    "--members",
-    required=True,
-    metavar="HOST:8444[,…]",
-    help="Comma-separated admin API addresses of the members.",
-)
-@click.option(
-    "--tls-dir",
-    required=True,
-    type=_EXISTING_DIRECTORY,
-    envvar="FAUNADB_TLS_DIR",
-    help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
-)
+@_member_options
 @_cluster_id_option
 @click.option(
     "--cluster-name",
@@ -242,6 +256,12 @@ def verify(**options: Any) -> None:
     "be restored. It never allows an earlier cluster or incarnation to be selected.",
 )
 @click.option(
+    "--standby",
+    is_flag=True,
+    help="Seed a read-only standby of the cluster, which `faunadb replay` keeps up to date.",
+)
+@_delay_option
+@click.option(
     "--dry-run",
     is_flag=True,
     help="Print the point that would be restored, without writing anything.",
@@ -346,19 +366,7 @@ def prune_backups(**options: Any) -> None:
 
 
 @click.command()
-@click.option(
-    "--members",
-    required=True,
-    metavar="HOST:8444[,…]",
-    help="Comma-separated admin API addresses of the members.",
-)
-@click.option(
-    "--tls-dir",
-    required=True,
-    type=_EXISTING_DIRECTORY,
-    envvar="FAUNADB_TLS_DIR",
-    help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
-)
+@_member_options
 @_cluster_id_option
 @_store_options
 @_key_option
@@ -405,6 +413,33 @@ def archive(**options: Any) -> None:
     run_archive(options)
 
 
+@click.command()
+@_member_options
+@_cluster_id_option
+@_store_options
+@_key_option
+@click.option(
+    "--from-cluster",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Name of the source. Required if the store holds several clusters.",
+)
+@click.option(
+    "--from-cluster-id", default="", help="ID of the source. Others of its name are then ignored."
+)
+@_delay_option
+def replay(**options: Any) -> None:
+    """Keep a standby cluster up to date with the log archive of its source.
+
+    --members and --cluster-id are the standby's, and --store is the source's, which is only read.
+    `faunadb status` on the leader shows the progress. The command runs until it receives SIGTERM or
+    SIGINT, and does nothing while the cluster is a primary.
+    """
+    from faunadb.cli.backup.archive import run_replay  # noqa: PLC0415 - keeps --help fast
+
+    run_replay(options)
+
+
 BACKUP_COMMANDS = (
     backup,
     list_backups,
@@ -414,4 +449,5 @@ BACKUP_COMMANDS = (
     delete_backup,
     prune_backups,
     archive,
+    replay,
 )

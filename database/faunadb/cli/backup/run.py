@@ -54,6 +54,7 @@ from faunadb.backup.restore import (
 )
 from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
+from faunadb.backup.standby.source import seed_catalog
 from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
@@ -247,6 +248,10 @@ def _parse_target(options: dict[str, Any]) -> replay.Target:
     index, time_ = options["target_index"], options["target_time"]
     if index is not None and time_ is not None:
         fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
+    if options["standby"] and (index is not None or time_ is not None):
+        fail(USAGE, "usage", "--standby takes no target; to stay behind the source, pass --delay")
+    if options["delay"] and not options["standby"]:
+        fail(USAGE, "usage", "--delay requires --standby")
     try:
         return replay.Target(index, None if time_ in (None, LATEST) else replay.parse_time(time_))
     except ValueError as error:
@@ -263,9 +268,10 @@ def _query(options: dict[str, Any]) -> RestoreQuery | None:
         incarnation=options["from_incarnation"],
         backup_id=options["backup_id"],
         target=options["target"],
-        replays=not options["backup_id"] or options["target_time"] == LATEST,
+        replays=not (options["backup_id"] or options["delay"]) or options["target_time"] == LATEST,
         preferred_cluster=options["prefer_cluster"],
-        accept_data_loss=options["accept_data_loss"],
+        # A standby reports what it cannot reach once it runs.
+        accept_data_loss=options["accept_data_loss"] or options["standby"],
     )
 
 
@@ -282,6 +288,9 @@ def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoi
         return RestorePoint(found, options["target"])
     context.progress.stage("list_backups")
     catalog = read_catalog(context.objects, query.cluster_id)
+    if options["standby"]:
+        until_us = time.time_ns() // 1000 - options["delay"] * 1_000_000
+        catalog = seed_catalog(catalog, options["cluster_id"], until_us if options["delay"] else 0)
     return _select_readable(context, catalog, query, options["manifest_sha256"])
 
 
@@ -378,6 +387,7 @@ def _restore_options(
         target=source[2],
         query=query_text,
         subfolder=subfolder,
+        is_standby=options["standby"],
     )
     return restore_options, fields
 

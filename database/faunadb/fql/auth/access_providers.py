@@ -86,12 +86,15 @@ def find_provider(view: View, issuer: str) -> Document | None:
     return None
 
 
-def authenticate_jwt(view: V, claim: SecretClaim) -> tuple[V, Document] | None:
-    """Return the view of the JWT's database and its access provider, or None if it is invalid."""
+def authenticate_jwt(view: V, claim: SecretClaim, now_us: int) -> tuple[V, Document] | None:
+    """Return the view of the JWT's database and its access provider, or None if it is invalid.
+
+    It must be valid at the snapshot time, or at `now_us` if that is later.
+    """
     claims, database_view = parse_jwt_claims(claim.payload), view.database(claim.database)
     if claims is None or database_view is None:
         return None
-    now_s = view.snapshot_ts / 1_000_000
+    now_s = max(view.snapshot_ts, now_us) / 1_000_000
     if claims.exp <= now_s or (claims.nbf is not None and claims.nbf >= now_s):
         return None
     provider = find_provider(database_view, claims.iss)

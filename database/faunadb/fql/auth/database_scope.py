@@ -35,17 +35,18 @@ V = TypeVar("V", bound=View)
 
 
 def select_database(
-    view: V, claim: SecretClaim | None, path: Sequence[str]
+    view: V, claim: SecretClaim | None, path: Sequence[str], now_us: int = 0
 ) -> tuple[V, Document | None]:
     """Return the view of the request's database, and the verified key or token.
 
     `view` shows the root database. For a JWT the second value is the access provider. A `claim` of
     None stands for the root secret, and the second value is then None. Raises `Unauthorized`.
+    `now_us` is passed to `authenticate_jwt`.
     """
     if claim is None:
         return _descend(view, path), None
     if claim.kind == "jwt":
-        found = authenticate_jwt(view, claim)
+        found = authenticate_jwt(view, claim, now_us)
         if found is None or path:
             raise unauthorized()
         return found

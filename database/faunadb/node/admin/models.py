@@ -9,10 +9,11 @@ configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/s
 None on a member that cannot confirm that it is the leader.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from faunadb.model.codec import Standby
 from faunadb.node.cluster.readiness import ServingState
 
 REPORT_FORMAT = 1
@@ -124,6 +125,51 @@ class RootSecretsReport(msgspec.Struct, frozen=True):
     required: int
 
 
+ReplayState = Literal[
+    "replaying",
+    "waiting_for_source",
+    "store_unavailable",
+    "key_refused",
+    "replay_refused",
+    "archive_gap",
+    "segment_damaged",
+    "unsupported_feature_level",
+    "source_restored",
+    "second_writer",
+    "source_replaced",
+    "diverged",
+]
+
+
+class ReplayReport(msgspec.Struct, frozen=True):
+    """The state of a standby's replayer, as it reported it `age_ms` ago."""
+
+    state: ReplayState
+    message: str = ""
+    delay_s: int = 0
+    has_later_backup: bool = False  # seeding again would get past a gap or a damaged segment
+    age_ms: int = 0
+
+
+class StandbyReport(msgspec.Struct, frozen=True):
+    """The stored position of a standby (see `Standby`). Only the leader knows `replay`."""
+
+    source: str
+    index: int
+    read_ts: int
+    lag_ms: int  # cluster time minus `read_ts`
+    token: str
+    replay: ReplayReport | None
+
+
+class PromotionReport(msgspec.Struct, frozen=True):
+    """The entry and the time of a promotion, and the time of the last transaction before it."""
+
+    index: int
+    ts: int
+    last_ts: int
+
+
 DrainState = Literal["serving", "draining", "drained"]
 
 
@@ -168,6 +214,8 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     clock: ClockReport | None = None  # None until the member knows the cluster time
     drain: DrainState | None = None  # None if the member has no shutdown delay
     root_secrets: RootSecretsReport | None = None  # None if the file has no generation
+    standby: StandbyReport | None = None  # None on a primary
+    promotion: PromotionReport | None = None  # the latest one
 
 
 class CompactionReport(msgspec.Struct, frozen=True):
@@ -315,6 +363,57 @@ class TransferLeaderRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=T
     to: int | None = None
 
 
+class DemoteRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to make the cluster a standby. It has no fields."""
+
+
+class PromoteRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to make a standby a primary.
+
+    - `token` names the demotion of the source to wait for.
+    - `accept_data_loss` is the consent to do without a token.
+    - `target_ts` is the time of the last transaction to keep, or 0 for all of them.
+    - `force` is the consent to do without the entries that cannot be replayed now.
+    """
+
+    token: str = ""
+    accept_data_loss: bool = False
+    target_ts: Annotated[int, msgspec.Meta(ge=0, le=253_402_300_799_000_000)] = 0  # the year 9999
+    force: bool = False
+
+
+class PendingPromotion(msgspec.Struct, frozen=True):
+    """A promotion that waits for the replayer. `id` is random."""
+
+    id: int
+    request: PromoteRequest
+
+
+class ReplayRequest(msgspec.Struct, frozen=True):
+    """A replayer's report, in MessagePack, with an encoded `Replay` that continues `after`, if any.
+
+    `promotion_id` is the `PendingPromotion` for which it has made a whole pass over the archive.
+    `is_complete` means that this pass has left nothing out.
+    """
+
+    report: ReplayReport
+    promotion_id: int = 0
+    is_complete: bool = False
+    after: Standby | None = None
+    payload: bytes = b""
+
+
+class ReplayResponse(msgspec.Struct, frozen=True):
+    """The leader's stored state, in MessagePack. `standby` is None on a primary."""
+
+    standby: Standby | None
+    last_ts: int
+    state_hash: bytes
+    feature_level: int
+    now_us: int
+    promotion: PendingPromotion | None
+
+
 class ReadPointReport(msgspec.Struct, frozen=True):
     """A guarantee that no transaction after the entry `index` has a time up to `ts`."""
 
@@ -331,6 +430,9 @@ AdminErrorCode = Literal[
     "change_refused",
     "already_initialized",
     "voters_missing",
+    "promotion_pending",
+    "promotion_refused",
+    "replay_refused",
     "log_gone",
     "waiting",
     "unavailable",

@@ -37,6 +37,7 @@ from faunadb.node.admin.models import (
     ReadPointReport,
     TransferLeaderRequest,
 )
+from faunadb.node.admin.standby import StandbyAdmin, promotion_report
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.requests import Outcome, Query
@@ -105,6 +106,7 @@ class MemberAdmin:
     def __init__(self, startup: StartupIdentity, server: ServerContext) -> None:
         self._startup, self._server = startup, server
         self.node: MemberDriver | None = None
+        self.standby = StandbyAdmin(self._require_leader)
         self.removed = False
         self.recovering = False  # true while the data directory is being read
 
@@ -126,7 +128,7 @@ class MemberAdmin:
         return ClusterReport(
             version=self._startup.version,
             feature_level=FEATURE_LEVEL,
-            cluster_feature_level=state.feature_level,
+            cluster_feature_level=state.record.feature_level,
             state="removed" if self.removed else "member",
             cluster_id=identity.cluster_id.hex(),
             incarnation=identity.incarnation,
@@ -158,6 +160,8 @@ class MemberAdmin:
             members=self._progress(member) if committed is not None else None,
             refused_by=self._server.refused_by(),
             clock=_clock_report(member),
+            standby=self.standby.report(member),
+            promotion=promotion_report(state.record),
         )
 
     async def init(self, request: InitRequest) -> InitReport:

@@ -41,6 +41,8 @@ from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
     AuditedTransaction,
     Command,
+    Demote,
+    Promote,
     QueryResponse,
     RaiseCeiling,
     RemoveVersions,
@@ -180,7 +182,8 @@ class Leader:
         self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
         self.removal_index = Index(0)  # the entry of the latest removal step
-        self._is_staging = False
+        self.final_index = Index(0)  # the `Demote` or `Promote` after which this object is replaced
+        self._is_staging = False  # a large transaction, or that entry
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self.has_lease = False
         self._resigned = False
@@ -217,7 +220,11 @@ class Leader:
         if self._is_staging:
             self._held.append(partial(self.read_point, count, 0, done))
             return
-        first = self._issue_read_timestamps(count) if count else self.time_us
+        if count:
+            first = self._counter.issue(self._cluster_clock.now_us(), count)
+            self._ensure_ceiling_above(first + count - 1)
+        else:
+            first = self.time_us
         index = self.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 
@@ -226,6 +233,15 @@ class Leader:
     def propose(self, command: Command) -> None:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)
+
+    def end_with(self, command_at: Callable[[int], Demote | Promote]) -> None:
+        """Propose to change the cluster's role at a new timestamp, and hold all further work.
+
+        Does nothing while a transaction is being staged.
+        """
+        if not self._is_staging:
+            self.propose(command_at(self._counter.issue(self._cluster_clock.now_us())))
+            self.final_index, self._is_staging = self.last, True
 
     def lease_granted(self) -> None:
         """Record that the worker number is leased, and resume the writes that waited for it."""
@@ -474,10 +490,8 @@ class Leader:
         if evaluated.response.http_status == Unauthorized.http_status:
             # It reveals no timestamp, and must not cause a log entry (safety rule 10).
             self._reply_when_confirmed(evaluated.response, done)
-        elif _is_too_large(evaluated.response):
-            done(InvalidRequest(_RESPONSE_TOO_LARGE))
-        elif not self._memory.fits_result(query.tenant.path, len(evaluated.response.data)):
-            done(self._memory.refuse(Refusal.RESULT))
+        elif error := response_error(self._memory, query, evaluated.response):
+            done(error)
         elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
             self._ensure_ceiling_above(ts)
             response = _NOW_WRITES if writes else evaluated.response
@@ -596,11 +610,6 @@ class Leader:
 
     # -------------------------------------------------------------- time
 
-    def _issue_read_timestamps(self, count: int) -> int:
-        first = self._counter.issue(self._cluster_clock.now_us(), count)
-        self._ensure_ceiling_above(first + count - 1)
-        return first
-
     def _ensure_ceiling_above(self, ts: int) -> None:
         """Propose a ceiling above `ts` if needed, to commit before it is used (safety rule 9)."""
         if ts >= self._ceiling_us:
@@ -620,6 +629,17 @@ class Leader:
                 return False
             check_client_timestamp(last_txn_ts, now_us)
         return True
+
+
+def response_error(
+    memory: MemoryBudget, query: Query, response: QueryResponse
+) -> FaunaError | None:
+    """Return the error for a response that is too large to send, or None."""
+    if len(response.data) + 4 * len(response.summary) > RESPONSE_BYTES_MAX:
+        return InvalidRequest(_RESPONSE_TOO_LARGE)
+    if not memory.fits_result(query.tenant.path, len(response.data)):
+        return memory.refuse(Refusal.RESULT)
+    return None
 
 
 def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
@@ -665,10 +685,6 @@ def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
         f"{cost.stored} bytes in {cost.pairs} keys. Split it into smaller transactions, or expand "
         "the members' volumes."
     )
-
-
-def _is_too_large(response: QueryResponse) -> bool:
-    return len(response.data) + 4 * len(response.summary) > RESPONSE_BYTES_MAX
 
 
 def _is_request_id_expired(query: Query, now_us: int) -> bool:

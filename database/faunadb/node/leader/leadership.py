@@ -7,13 +7,14 @@ evaluate writes. The safety rules cited here are listed in `docs/internals/safet
 from collections.abc import Sequence
 from functools import partial
 
-from faunadb.errors import InvalidRequest
+from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
+from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import NotLeader, Query, Write, tenant_path
@@ -91,13 +92,14 @@ class Leadership:
         if self.leader is None or not self.now_us():
             done(ReadPoint(request.call, 0, 0))
             return
+        is_shared = isinstance(self.leader, StandbyLeader)
         try:
             self.leader.read_point(
                 request.count,
                 request.last_txn_ts,
-                lambda ts, index: done(ReadPoint(request.call, ts, index)),
+                lambda ts, index: done(ReadPoint(request.call, ts, index, is_shared=is_shared)),
             )
-        except InvalidRequest as error:
+        except (InvalidRequest, TooManyPending) as error:
             done(ReadPoint(request.call, 0, 0, encode_refusal(error)))
 
     def now_us(self) -> int:
@@ -149,7 +151,8 @@ class Leadership:
             clock=self._clock,
             generate_id=self._generate_id,
         )
-        self.leader = Leader(
+        make_leader = Leader if tip.standby is None else partial(StandbyLeader, tip.standby)
+        self.leader = make_leader(
             core=self._core,
             run_queue=state.run_queue,
             counter=TimestampCounter(highest_us),
@@ -190,6 +193,8 @@ class Leadership:
         leader.read_index.applied(entries[-1].index)
         if entries[0].index <= leader.removal_index <= entries[-1].index:
             self._state.run_queue.defer(self._remove_expired)
+        if 0 < leader.final_index <= entries[-1].index:
+            self.resign()  # The next tick starts a leader for the cluster's new role.
 
     def tick(self) -> None:
         """Fail the writes that are past their deadline, and continue background work."""

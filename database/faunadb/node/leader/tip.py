@@ -17,7 +17,7 @@ import msgspec
 
 from faunadb.errors import FaunaError, QuotaExceeded
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Transaction
+from faunadb.model.codec import Command, QueryResponse, RemoveVersions, Standby, Transaction
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
@@ -237,6 +237,11 @@ class LeaderTip:
     def is_open(self) -> bool:
         """Whether client writes are enabled (safety rule 26)."""
         return self._overlay.open_for_clients
+
+    @property
+    def standby(self) -> Standby | None:
+        """The position of the cluster if it is a standby."""
+        return self._overlay.standby
 
     def end_view(self) -> None:
         """Release the store reader. Called when entries are applied and when a batch ends."""

@@ -58,7 +58,8 @@ class CallerCache:
         key = query.caller, query.hints
         entry = self._entries.get(key)
         if entry is not None:
-            if root.snapshot_ts / 1_000_000 < entry.expires_s:
+            is_live = query.now_us < (entry.view.valid_before or math.inf)
+            if is_live and max(root.snapshot_ts, query.now_us) / 1_000_000 < entry.expires_s:
                 view = root.restore(entry.view)
                 if view is not None:
                     self.lookups.hits += 1

@@ -18,7 +18,7 @@ from faunadb.cache import CACHE_BYTES_DEFAULT
 from faunadb.errors import Forbidden, QueryError, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
-from faunadb.fql.auth.database_scope import select_database, with_inherited_settings
+from faunadb.fql.auth.database_scope import select_database, unauthorized, with_inherited_settings
 from faunadb.fql.bulk import handle_bulk
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import run
@@ -210,6 +210,8 @@ class QueryEngine:
             return cached
         try:
             view, context, is_repeatable = self._authenticate(query, view, budget)
+            if view.valid_before is not None and view.valid_before <= query.now_us:
+                raise unauthorized()  # It has expired since the snapshot of a standby.
         except Unauthorized as error:
             return unauthorized_response(error)
         if is_repeatable:
@@ -224,7 +226,7 @@ class QueryEngine:
         Raises `Unauthorized` and `OverBudget`.
         """
         caller = query.caller
-        view, secret = select_database(root, caller.claim, caller.path)
+        view, secret = select_database(root, caller.claim, caller.path, query.now_us)
         context = self._context(query, view)
         if caller.claim is None and caller.role in BUILT_IN_ROLES:
             return view, context, True

@@ -15,11 +15,13 @@ from faunadb.errors import (
     Malformed,
     OutcomeUnknown,
     QuotaExceeded,
+    ReadOnlyStandby,
     TooManyPending,
 )
 
 _ERROR_TYPES: dict[str, type[FaunaError]] = {
     "quota": QuotaExceeded,
+    "standby": ReadOnlyStandby,
     "invalid": InvalidRequest,
     "pending": TooManyPending,
     "deadline": DeadlineExceeded,

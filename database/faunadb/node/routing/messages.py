@@ -51,13 +51,14 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Consecutive read timestamps starting at `ts`, usable once `index` is applied.
 
     A `ts` of 0 means that none were issued. The request is then retried, unless `error` holds an
-    encoded refusal.
+    encoded refusal. A standby cannot issue timestamps, so its reads all use `ts` (`is_shared`).
     """
 
     call: int
     ts: int
     index: int
     error: bytes = b""
+    is_shared: bool = False
 
 
 class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):

@@ -323,7 +323,7 @@ class Router:
             for read in reads:
                 is_probe = self._pending[read].query.is_probe
                 evaluations.append(self._read(read, point.ts if is_probe else ts))
-                ts += not is_probe
+                ts += not (is_probe or point.is_shared)
             if evaluations:
                 self._local_reads.read_at(point.index, evaluations)
 

@@ -21,10 +21,9 @@ from collections.abc import Callable, Iterator, Sequence
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     Payload,
-    RaiseCeiling,
     Transaction,
     decode_payload,
-    transactions_in,
+    highest_us_in,
 )
 from faunadb.model.schema import Schema
 from faunadb.node.audit import audited
@@ -124,9 +123,9 @@ class AppliedState:
         return self._metadata.open_for_clients
 
     @property
-    def feature_level(self) -> int:
-        """The cluster's feature level as of the last entry that has reached the store."""
-        return self._machine.record.feature_level
+    def record(self) -> StateMetadata:
+        """The metadata as of the last entry that has reached the store."""
+        return self._machine.record
 
     @property
     def last_ts(self) -> int:
@@ -263,11 +262,7 @@ class AppliedState:
         record = self._metadata
         highest = max(record.last_ts, record.ceiling)
         for entry in (*self._unflushed, *tail):
-            payload = _payload(entry)
-            if isinstance(payload, RaiseCeiling):
-                highest = max(highest, payload.ceiling)
-            for transaction in transactions_in(payload):
-                highest = max(highest, transaction.ts, transaction.ceiling)
+            highest = max(highest, highest_us_in(_payload(entry)))
         return highest
 
     @property

@@ -15,6 +15,7 @@ from faunadb.model.codec import (
     QueryResponse,
 )
 from faunadb.model.schema import Document, Schema, database_path
+from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
@@ -27,8 +28,11 @@ from faunadb.ports import Clock
 class Callers:
     """Resolves secrets to their keys, databases and tenants. Times are in microseconds."""
 
-    def __init__(self, state: AppliedState, engine: QueryEngine, clock: Clock) -> None:
-        self._state, self._engine, self._clock = state, engine, clock
+    def __init__(
+        self, state: AppliedState, engine: QueryEngine, clock: Clock, cluster_clock: ClusterClock
+    ) -> None:
+        self._state, self._engine = state, engine
+        self._clock, self._cluster_clock = clock, cluster_clock
 
     def accepts(self, caller: Caller, now_us: int) -> bool:
         """Return whether the stored state, which may be stale, authenticates `caller`."""
@@ -88,8 +92,17 @@ class Callers:
             self._engine.on_internal_error(error)
             return UNVERIFIED
 
+    def now_us(self) -> int:
+        """Return the cluster time, or this member's wall clock while that is unknown."""
+        return self._cluster_clock.follower_now_us() or self._clock.wall_us()
+
     def with_tenant(self, query: Query) -> Query:
-        """Return `query` with the tenant of its caller, and within that tenant's timeout."""
+        """Return `query` with the tenant of its caller, and within that tenant's timeout.
+
+        On a standby, whose snapshots are in the past, it also gets the current time.
+        """
+        if self._state.record.standby is not None:
+            query = msgspec.structs.replace(query, now_us=self.now_us())
         tenant = UNVERIFIED if query.is_probe else self.tenant_of(query.caller)
         if tenant is ROOT_TENANT:
             return query

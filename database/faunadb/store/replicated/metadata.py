@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from faunadb.errors import Malformed, check_format
-from faunadb.model.codec import FEATURE_LEVEL_BASE
+from faunadb.model.codec import FEATURE_LEVEL_BASE, Standby
 from faunadb.store.keyspace.ids import WORKERS_MAX
 from faunadb.store.keyspace.keys import META, REQUESTS
 from faunadb.store.keyspace.ports import Reader, stored_bytes
@@ -31,6 +31,14 @@ class Lease(msgspec.Struct, frozen=True, array_like=True):
     worker: int
 
 
+class Promotion(msgspec.Struct, frozen=True, array_like=True):
+    """The `Promote` entry at `index`, its time, and the time of the last transaction before it."""
+
+    index: int
+    ts: int
+    last_ts: int
+
+
 class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     """The metadata record. Entry IDs are (term, index) and times are in microseconds.
 
@@ -45,6 +53,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     - `stored_bytes` is the space that all other pairs take in a compacted state file.
     - `key_bytes` is the length of their keys, which their tombstones would repeat.
     - `request_bytes` is the part of `stored_bytes` that idempotency records take.
+    - `standby` is None on a primary. `promotion` is the latest one, if there has been any.
     """
 
     applied: tuple[int, int] = (0, 0)
@@ -60,10 +69,22 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     stored_bytes: int = 0
     key_bytes: int = 0
     request_bytes: int = 0
+    standby: Standby | None = None
+    promotion: Promotion | None = None
 
     @property
     def applied_index(self) -> int:
         return self.applied[1]
+
+    @property
+    def demoted_us(self) -> int:
+        """The time of the demotion with which the data ends, or 0."""
+        return self.standby.demoted_us if self.standby else 0
+
+    @property
+    def demotion_token(self) -> str:
+        """The name of that demotion and of the data, or "". Equal tokens prove equal data."""
+        return f"{self.demoted_us}-{self.state_hash.hex()}" if self.demoted_us else ""
 
     def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
         """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""

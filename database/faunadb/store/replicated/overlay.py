@@ -25,9 +25,10 @@ from faunadb.model.codec import (
     DisableWrites,
     EnableWrites,
     Payload,
-    RaiseCeiling,
     RequestId,
     Transaction,
+    highest_us_in,
+    standby_after,
     transactions_in,
 )
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
@@ -48,8 +49,8 @@ _Pairs = dict[bytes, tuple[bytes, bytes | None]]
 class Overlay:
     """The unapplied tail of the leader's log. Entry IDs are (term, index).
 
-    `last`, `last_ts`, `ceiling` and `open_for_clients` are the values that the state metadata will
-    have once the whole tail is applied. `dead_ranges` holds for snapshots after the whole tail.
+    `last`, `last_ts`, `ceiling`, `open_for_clients` and `standby` are the values that the state
+    metadata will have once the whole tail is applied. `dead_ranges` holds for snapshots after it.
     """
 
     def __init__(self, applied: StateMetadata, window_bytes: int = WINDOW_BYTES_MAX) -> None:
@@ -57,6 +58,7 @@ class Overlay:
         self.last_ts = applied.last_ts
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
+        self.standby = applied.standby
         self._window_bytes = window_bytes
         self.window = ConflictWindow(applied.applied_index, window_bytes)
         self.dead_ranges = DeadRanges()
@@ -86,12 +88,15 @@ class Overlay:
         for transaction in transactions_in(payload):
             self.extend(transaction)
         match payload:
-            case RaiseCeiling(ceiling):
-                self.ceiling = max(self.ceiling, ceiling)
+            case None:
+                pass
             case EnableWrites():
                 self.open_for_clients = True
             case DisableWrites():
                 self.open_for_clients = False
+            case _:
+                self.ceiling = max(self.ceiling, highest_us_in(payload))
+                self.standby = standby_after(self.standby, entry, payload)
 
     def stage(self, writes: Writes) -> None:
         """Add the next part of a transaction's writes, so that its `append` has less to do.

@@ -135,8 +135,8 @@ class FlakyObjectStore:
     def get(self, key: str, bytes_max: int) -> memoryview:
         return self._objects.get(key, bytes_max)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        return self._objects.list(prefix)
+    def list(self, prefix: str, after: str = "") -> Iterator[StoredObject]:
+        return self._objects.list(prefix, after)
 
     def delete(self, key: str) -> None:
         raise AssertionError(key)

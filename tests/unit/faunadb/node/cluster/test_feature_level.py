@@ -11,7 +11,7 @@ def test_feature_level_rises_after_last_member_upgrades(three: Cluster) -> None:
     for host in three.hosts:
         host.upgrade()
         three.tick(2 * SECONDS)
-        levels.append({each.state.feature_level for each in three.hosts})
+        levels.append({each.state.record.feature_level for each in three.hosts})
 
     assert [{FEATURE_LEVEL}, {FEATURE_LEVEL}, {FEATURE_LEVEL + 1}] == levels
 
@@ -26,12 +26,12 @@ def test_unreachable_member_blocks_feature_level(three: Cluster) -> None:
     leader.member.transfer_leadership(successor.id)
     three.elect(after=leader)
     three.tick(2 * SECONDS)
-    assert {FEATURE_LEVEL} == {host.state.feature_level for host in three.hosts}
+    assert {FEATURE_LEVEL} == {host.state.record.feature_level for host in three.hosts}
 
     three.cut_links.clear()
     three.tick(3 * SECONDS)
 
-    assert {FEATURE_LEVEL + 1} == {host.state.feature_level for host in three.hosts}
+    assert {FEATURE_LEVEL + 1} == {host.state.record.feature_level for host in three.hosts}
 
 
 def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> None:
@@ -58,4 +58,4 @@ def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> 
     assert configuration_id == old.member.core.last
     others[0].log.stalled = False
     three.tick(5 * SECONDS)
-    assert {FEATURE_LEVEL + 1} == {host.state.feature_level for host in others}
+    assert {FEATURE_LEVEL + 1} == {host.state.record.feature_level for host in others}

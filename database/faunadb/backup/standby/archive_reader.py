@@ -1,0 +1,118 @@
+"""The sequential reading of a log archive that is still being written.
+
+Every method blocks, and raises `StoreFailed` or `ReplayStopped`. Nothing is written to the store.
+"""
+
+from collections.abc import Iterator
+
+from faunadb.backup.archive_format import (
+    PROMOTION,
+    SEGMENT_BYTES_MAX,
+    ArchiveListing,
+    PromotionHint,
+    ReadPointRecord,
+    Segment,
+    decode_segment,
+    gap_error_after,
+    parse_listing,
+    segments_covering,
+)
+from faunadb.backup.encryption import Refused
+from faunadb.backup.object_store import ObjectStore
+from faunadb.backup.replay import stored_read_point
+from faunadb.backup.standby.source import SEED_AGAIN, ReplayStopped
+from faunadb.errors import Corrupt, UnsupportedFormat
+from faunadb.raft.entries import Entry
+
+OVERLAPS_MAX = 16  # the latest pairs of overlapping segments, which are compared
+
+
+class ArchiveReader:
+    """Reads the archive in the folder `source`, and keeps the last segment in memory."""
+
+    def __init__(self, objects: ObjectStore, source: str) -> None:
+        self._objects, self.source = objects, source
+        self._segment: Segment | None = None
+        self._entries: list[Entry] = []
+        self._equal: set[tuple[Segment, Segment]] = set()
+
+    def listing(self, index: int) -> tuple[ArchiveListing, ReadPointRecord]:
+        """Return the objects that matter after entry `index`, and a read point that they cover."""
+        known = self._segment
+        return self._list(f"{known.first:020d}" if known and known.first <= index + 1 else "")
+
+    def promotions(self) -> tuple[tuple[PromotionHint, ...], ReadPointRecord]:
+        """Return the promotions, oldest first, and a read point that they cover."""
+        listing, point = self._list(PROMOTION)
+        return listing.promotions, point
+
+    def _list(self, after_name: str) -> tuple[ArchiveListing, ReadPointRecord]:
+        point = stored_read_point(self._objects, self.source)  # before the listing
+        found = self._objects.list(self.source, after_name and f"{self.source}/{after_name}")
+        return parse_listing(each.key for each in found), point
+
+    def entries(self, segment: Segment) -> list[Entry]:
+        """Return the entries of a segment."""
+        if segment != self._segment:
+            self._entries, self._segment = self._download(segment), segment
+        return self._entries
+
+    def entry(self, index: int) -> Entry | None:
+        """Return one entry, or None if the archive does not have it."""
+        path = segments_covering(self.listing(index - 1)[0], index - 1, None)
+        return self.entries(path[0])[index - path[0].first] if path else None
+
+    def check_overlaps(self, listing: ArchiveListing) -> None:
+        """Compare the segments that overlap. Two archivers of one cluster write equal entries."""
+        pairs = [*_overlaps(listing)][-OVERLAPS_MAX:]
+        for earlier, later in (pair for pair in pairs if pair not in self._equal):
+            try:
+                first, second = self._download(earlier), self._download(later)
+            except ReplayStopped:
+                continue  # The replay reports the damage if it needs that segment.
+            shared = zip(first[later.first - earlier.first :], second, strict=False)
+            if index := next((one.index for one, other in shared if one != other), 0):
+                raise ReplayStopped(
+                    "second_writer",
+                    f"The archive has two different entries {index}, in {earlier.key} and "
+                    f"{later.key}, so two clusters have written to it. Stop the wrong one, restore "
+                    "or recover the other so that it starts a new archive, and seed the standby "
+                    "again.",
+                )
+            self._equal.add((earlier, later))
+
+    def _download(self, segment: Segment) -> list[Entry]:
+        try:
+            return decode_segment(segment, self._objects.get(segment.key, SEGMENT_BYTES_MAX))
+        except UnsupportedFormat as error:
+            raise ReplayStopped("unsupported_feature_level", error.detail) from None
+        except Corrupt as error:
+            if isinstance(error, Refused) and error.reason != "not_authentic":
+                advice = "Give the standby the encryption keys of its source."
+                raise ReplayStopped("key_refused", f"{error.detail}. {advice}") from None
+            message = f"A segment of the archive is damaged: {error.detail}. {SEED_AGAIN}"
+            raise ReplayStopped("segment_damaged", message) from None
+
+
+def check_end(listing: ArchiveListing, point: ReadPointRecord, index: int) -> None:
+    """Raise `ReplayStopped` unless the archive ends at entry `index`."""
+    assert not segments_covering(listing, index, None)
+    if damaged := listing.damaged_at(index + 1):
+        message = f"The segment {damaged.key} is recorded as damaged. {SEED_AGAIN}"
+        raise ReplayStopped("segment_damaged", message)
+    if gap_error_after(listing, index) or point.index > index:
+        raise ReplayStopped(
+            "archive_gap",
+            f"Entry {index + 1} is missing in the archive, because it was never archived or has "
+            f"been removed. {SEED_AGAIN}",
+        )
+
+
+def _overlaps(listing: ArchiveListing) -> Iterator[tuple[Segment, Segment]]:
+    """Yield each segment that overlaps an earlier one, after the one that reaches furthest."""
+    furthest: Segment | None = None
+    for segment in listing.segments:
+        if furthest is not None and segment.first <= furthest.last:
+            yield furthest, segment
+        if furthest is None or segment.last > furthest.last:
+            furthest = segment

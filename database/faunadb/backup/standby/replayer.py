@@ -1,0 +1,320 @@
+"""The replayer's loops, which apply a source's log archive to a standby cluster.
+
+- One loop makes a pass over the archive every second, and sends what is due to the leader.
+- One lists the whole store, less often, to find other histories than the followed one.
+- One reports the state to the leader, so that it is current even while the store does not respond.
+
+The standby's replicated state holds the position, and the leader accepts an entry only if it
+continues that position. A replayer therefore keeps nothing, and two of them do no harm.
+
+A standby changes to another archive only at a `Promote` entry with its own state hash. That is how
+a demoted source follows its successor (safety rule 37 in `docs/internals/safety.md`).
+"""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from typing import Protocol, TypeVar, TypeVarTuple
+
+from msgspec.structs import replace
+
+from faunadb.backup.archive_format import TIME_US_MAX, ArchiveListing, segments_covering
+from faunadb.backup.archiver import LogEvent
+from faunadb.backup.catalog import Catalog, Timeline, read_catalog
+from faunadb.backup.log_source import MemberFailed
+from faunadb.backup.object_store import ObjectStore, StoreFailed
+from faunadb.backup.replay import format_time
+from faunadb.backup.standby.archive_reader import ArchiveReader, check_end
+from faunadb.backup.standby.batch import Batch
+from faunadb.backup.standby.source import (
+    SEED_AGAIN,
+    ReplayStopped,
+    SourceSelector,
+    check_only_history,
+    seed_backups,
+    source_of,
+)
+from faunadb.errors import Corrupt
+from faunadb.model.codec import (
+    Promote,
+    Replay,
+    Standby,
+    changes_role,
+    decode_payload,
+    encode_payload,
+)
+from faunadb.node.admin.models import (
+    AdminError,
+    PromoteRequest,
+    ReplayReport,
+    ReplayRequest,
+    ReplayResponse,
+    ReplayState,
+)
+
+POLL_S = 1.0
+STOPPED_POLL_S = 5.0  # A damaged segment is downloaded again in every pass.
+REPORT_S = 0.5
+STORE_SILENT_S = 15.0  # A request to the store is retried for much longer before it fails.
+SCAN_PAUSE_S = 15.0
+SCAN_PAUSE_FACTOR, SCAN_PAUSE_S_MAX = 10, 300.0  # for a store whose listing takes long
+_HEALTHY = ("replaying", "waiting_for_source")
+Arguments = TypeVarTuple("Arguments")
+T = TypeVar("T")
+
+
+class StandbyLink(Protocol):
+    """The connection to the standby's leader. Implemented by `log_source.LogSource`."""
+
+    async def replay(self, request: ReplayRequest) -> ReplayResponse:
+        """Send a request. Raises `MemberFailed`, or `AdminError` if the leader refuses it."""
+        ...
+
+
+class _Moved(Exception):
+    """Another replayer or a promotion has changed the standby's position."""
+
+
+class Replayer:
+    """Applies the archive of the cluster `selector`, `delay_s` seconds late, to a standby."""
+
+    def __init__(
+        self,
+        objects: ObjectStore,
+        link: StandbyLink,
+        selector: SourceSelector,
+        delay_s: int,
+        log: LogEvent,
+    ) -> None:
+        self._objects, self._link, self._selector = objects, link, selector
+        self._delay_s, self._log = delay_s, log
+        self._reader = ArchiveReader(objects, "")
+        self._catalog: Catalog | None = None
+        self._scan_error: ReplayStopped | None = None
+        self._leader: ReplayResponse | None = None  # as of the pass in progress
+        self._status = ReplayRequest(ReplayReport("waiting_for_source", "Reading the store."))
+        self._store_busy_since_s = math.inf
+        self._wake = asyncio.Event()
+
+    async def run(self) -> None:
+        """Replay until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._report_periodically())
+            group.create_task(self._scan_periodically())
+            while True:
+                self._wake.clear()
+                await self.make_pass()
+                pause_s = POLL_S if self._status.report.state in _HEALTHY else STOPPED_POLL_S
+                timer = asyncio.get_running_loop().call_later(pause_s, self._wake.set)
+                await self._wake.wait()
+                timer.cancel()
+
+    async def make_pass(self) -> None:
+        """Apply what the archive holds and is due, and report the outcome to the leader."""
+        try:
+            leader = self._leader = await self._link.replay(self._request())
+            if leader.standby is None:
+                self._catalog = None  # It will be outdated by the next demotion.
+                return
+            promotion = leader.promotion
+            state, message, is_complete = await self._outcome(
+                promotion.request if promotion else None
+            )
+            report = ReplayReport(state, message, has_later_backup=self._has_later_backup())
+            self._set_status(ReplayRequest(report, promotion.id if promotion else 0, is_complete))
+            if promotion is not None:
+                await self._link.replay(self._request())
+        except _Moved:
+            self._wake.set()
+        except MemberFailed as error:
+            self._log("leader_unavailable", level="warning", error=str(error))
+
+    async def _outcome(self, promotion: PromoteRequest | None) -> tuple[ReplayState, str, bool]:
+        """Make a pass. Return the state, its message, and whether nothing due was left out."""
+        try:
+            if self._catalog is None:
+                self._catalog = await self._in_store(read_catalog, self._objects)
+            await self._select_source(is_forced=promotion is not None and promotion.force)
+            lacking = await self._replay_archive(promotion)
+        except ReplayStopped as stop:
+            return stop.state, str(stop), False
+        except AdminError as error:
+            return "replay_refused", f"The leader has refused the changes: {error}.", False
+        except (StoreFailed, Corrupt) as error:
+            return "store_unavailable", f"The object store cannot be read: {error}.", False
+        return "replaying", lacking, not lacking
+
+    # ------------------------------------------------------------ the source
+
+    def _followed(self) -> Timeline | None:
+        timelines = self._selector.timelines(self._catalog) if self._catalog else []
+        return next((each for each in timelines if source_of(each) == self._standby.source), None)
+
+    async def _select_source(self, *, is_forced: bool) -> None:
+        """Point the reader at the archive to follow. Raises `ReplayStopped`."""
+        assert self._catalog is not None
+        timelines = self._selector.timelines(self._catalog)
+        if not timelines:
+            name = self._selector.cluster or self._selector.cluster_id or "another cluster"
+            message = f"The store has no archive of {name}. Check the bucket and the prefix."
+            raise ReplayStopped("waiting_for_source", message)
+        followed = self._followed()
+        source = source_of(followed or timelines[-1])
+        if source != self._reader.source:
+            self._reader, self._scan_error = ArchiveReader(self._objects, source), None
+        if followed is None:
+            await self._join()
+        elif not is_forced:  # The rest of the followed history is still consistent.
+            check_only_history(followed, timelines)
+        if self._scan_error is not None:
+            raise self._scan_error.with_traceback(None)
+
+    async def _join(self) -> None:
+        """Continue in the reader's archive, after the promotion of a copy of the standby's data."""
+        assert self._leader is not None
+        reader, standby = self._reader, self._standby
+        hints, point = await self._in_store(reader.promotions)
+        hint = next((each for each in hints if each.ts >= standby.read_ts), None)
+        entry = await self._in_store(reader.entry, hint.entry) if hint else None
+        if hint is not None and entry is not None:
+            expected = Promote(hint.ts, self._leader.state_hash)
+            if changes_role(entry.payload) and decode_payload(entry.payload) == expected:
+                position = Standby(reader.source, entry.term, entry.index, hint.ts)
+                await self._send(Replay(position, hint.ts, ()))
+                self._log("source_joined", source=reader.source, index=entry.index)
+                return
+        elif point.ts <= standby.read_ts:  # Its segment is written before a later read point.
+            message = f"The archive {reader.source} has no promotion after this cluster's data yet."
+            raise ReplayStopped("waiting_for_source", message)
+        own = "" if standby.source else " That discards any writes that only this cluster has."
+        raise ReplayStopped(
+            "diverged",
+            f"The archive {reader.source} does not continue this cluster's data, which ends at "
+            f"{format_time(self._leader.last_ts)}. {SEED_AGAIN}{own}",
+        )
+
+    def _has_later_backup(self) -> bool:
+        followed = self._followed()
+        until_us = self._limit_us(None) if self._delay_s else 0
+        backups = seed_backups(followed, until_us) if followed else ()
+        return any(b.manifest.index > self._standby.index and not b.limit for b in backups)
+
+    async def _scan_periodically(self) -> None:
+        pause_s = SCAN_PAUSE_S
+        while True:
+            await asyncio.sleep(pause_s)
+            began_s = time.monotonic()
+            await self.scan()
+            pause_s = SCAN_PAUSE_FACTOR * (time.monotonic() - began_s)
+            pause_s = min(max(pause_s, SCAN_PAUSE_S), SCAN_PAUSE_S_MAX)
+
+    async def scan(self) -> None:
+        """List the whole store again, and compare the older segments that overlap."""
+        if self._catalog is None:
+            return
+        reader = self._reader
+        try:
+            catalog = await asyncio.to_thread(read_catalog, self._objects)
+            self._catalog = self._catalog and catalog
+            if reader.source:
+                await asyncio.to_thread(lambda: reader.check_overlaps(reader.listing(-1)[0]))
+            self._scan_error = None
+        except ReplayStopped as stop:
+            self._scan_error = stop if reader is self._reader else None
+        except (StoreFailed, Corrupt) as error:
+            self._log("store_scan_failed", level="warning", error=str(error))
+
+    # ------------------------------------------------------------ the entries
+
+    @property
+    def _standby(self) -> Standby:
+        assert self._leader is not None
+        assert self._leader.standby is not None
+        return self._leader.standby
+
+    def _limit_us(self, promotion: PromoteRequest | None) -> int:
+        """Return the time of the latest transaction that is due."""
+        assert self._leader is not None
+        if promotion is not None:
+            return promotion.target_ts or TIME_US_MAX
+        return self._leader.now_us - self._delay_s * 1_000_000 if self._delay_s else TIME_US_MAX
+
+    async def _replay_archive(self, promotion: PromoteRequest | None) -> str:
+        """Apply the entries that are due. Return what the promotion still lacks, or ""."""
+        listing, point = await self._in_store(self._reader.listing, self._standby.index)
+        await self._in_store(self._reader.check_overlaps, listing)
+        until_us, target_us = self._limit_us(promotion), promotion.target_ts if promotion else 0
+        if not await self._replay_segments(listing, until_us, splits=bool(target_us)):
+            return ""
+        check_end(listing, point, self._standby.index)
+        if (read_ts := min(point.ts, until_us)) > self._standby.read_ts:
+            await self._send(Replay(replace(self._standby, read_ts=read_ts), read_ts, ()))
+        if self._standby.read_ts < target_us:
+            return f"The archive ends at {format_time(self._standby.read_ts)}, before the target."
+        return ""
+
+    async def _replay_segments(
+        self, listing: ArchiveListing, until_us: int, *, splits: bool
+    ) -> bool:
+        """Apply the listed entries in batches, and return whether all of them were due."""
+        for segment in segments_covering(listing, self._standby.index, None):
+            entries = await self._in_store(self._reader.entries, segment)
+            while (before := self._standby).index < segment.last:
+                assert self._leader is not None
+                last_ts, level = self._leader.last_ts, self._leader.feature_level
+                batch = Batch(before, last_ts, level, until_us, splits=splits)
+                try:
+                    all(map(batch.add, entries[before.index + 1 - segment.first :]))
+                finally:  # The entries before one that stops the replay are still applied.
+                    if (replay := batch.replay()).standby != before:
+                        await self._send(replay)
+                if batch.is_at_limit:
+                    return False
+        return True
+
+    async def _send(self, replay: Replay) -> None:
+        """Apply an entry. Raises `_Moved` if the pass has to begin again."""
+        assert self._leader is not None
+        promotion = self._leader.promotion
+        request = replace(self._request(), after=self._standby, payload=encode_payload(replay))
+        response = await self._link.replay(request)
+        if response.standby != replay.standby:
+            raise _Moved
+        self._leader = response
+        if self._status.report.state != "replaying":
+            self._set_status(ReplayRequest(ReplayReport("replaying")))
+        if response.promotion != promotion:  # Its target time may be the next entry.
+            raise _Moved
+
+    async def _in_store(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        self._store_busy_since_s = time.monotonic()
+        try:
+            return await asyncio.to_thread(work, *arguments)
+        finally:
+            self._store_busy_since_s = math.inf
+
+    # ------------------------------------------------------------ reports
+
+    def _set_status(self, status: ReplayRequest) -> None:
+        before, report, self._status = self._status.report, status.report, status
+        if (report.state, report.message) != (before.state, before.message):
+            level = "info" if report.state in _HEALTHY else "error"
+            self._log("replay_state", level=level, state=report.state, message=report.message)
+
+    def _request(self) -> ReplayRequest:
+        report = replace(self._status.report, delay_s=self._delay_s)
+        if time.monotonic() - self._store_busy_since_s > STORE_SILENT_S:
+            message = f"The object store has not responded for over {STORE_SILENT_S:g} s."
+            return ReplayRequest(replace(report, state="store_unavailable", message=message))
+        return replace(self._status, report=report)
+
+    async def _report_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(REPORT_S)
+            try:
+                promotion = (await self._link.replay(self._request())).promotion
+            except (MemberFailed, AdminError):
+                continue  # A pass logs it.
+            if promotion is not None and promotion.id != self._status.promotion_id:
+                self._wake.set()
