@@ -18,6 +18,7 @@ from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.exporting import export
 from fauna_plugin.client_commands.importing import import_
+from fauna_plugin.client_commands.schema import schema
 from fauna_plugin.client_commands.shell import shell
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
 from fauna_plugin.listing import backups, prune_backups
@@ -46,6 +47,8 @@ def _kubectl_options(command: Callable[..., Any]) -> Callable[..., Any]:
         command = click.option(*flags, expose_value=False, callback=override, help=help_text)(
             command
         )
+    for subcommand in command.commands.values() if isinstance(command, click.Group) else ():
+        _kubectl_options(subcommand)
     return command
 
 
@@ -345,6 +348,7 @@ for _command in (
     rebind_volumes,
     console,
     shell,
+    schema,
     export,
     import_,
     bulk,

@@ -7,6 +7,7 @@
     backup, restore, archive   manage backups              backup/
     export                     export a database           export/
     import                     load exported data          importer/
+    schema                     manage schema files         schema/
     shell                      run queries                 shell/, connection.py
 
 `main.py` collects the commands. The exit codes are defined in `server/process/exit_codes.py`.

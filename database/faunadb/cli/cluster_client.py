@@ -1,11 +1,11 @@
-"""Requests to a cluster that are repeated through failovers, for `import`, `export` and `bulk`.
+"""Requests to a cluster that are repeated through failovers, for commands such as `import`.
 
 Note: every request must be safe to repeat.
 """
 
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -20,7 +20,6 @@ from faunadb.cli.connection import Connection
 
 RESPONSE_TIMEOUT_S = 130.0  # The server gives up after 120 s.
 BACKOFF_S, BACKOFF_MAX_S = 0.05, 2.0
-_RETRIED = frozenset({409, 429, 440, 502, 503, 504})
 _Result = TypeVar("_Result")
 Body = bytes | Iterator[bytes]  # An iterator is endless, and has a body for each attempt.
 
@@ -32,9 +31,17 @@ class RequestFailed(click.ClickException):
 class RequestRefused(RequestFailed):
     """The server refused a request for good. `code` and `summary` are those of the protocol."""
 
-    def __init__(self, code: str, message: str, summary: str) -> None:
+    def __init__(self, status: int, code: str, message: str, summary: str) -> None:
         super().__init__(message)
-        self.code, self.summary = code, summary
+        self.status, self.code, self.summary = status, code, summary
+
+
+def decode_response(response: httpx.Response, result: type[_Result]) -> _Result:
+    """Return the JSON body of a response. Raises `RequestFailed` if it has another type."""
+    try:
+        return msgspec.json.decode(response.content, type=result)
+    except msgspec.DecodeError as error:
+        raise RequestFailed(f"the response is not that of a database: {error}") from None
 
 
 class ClusterClient:
@@ -45,6 +52,7 @@ class ClusterClient:
     """
 
     advice = "Run the same command again."
+    retried_statuses = frozenset({409, 429, 440, 502, 503, 504})
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
         self._connection, self._patience_s = connection, patience_s
@@ -75,21 +83,23 @@ class ClusterClient:
 
     def post_json(self, path: str, body: Body, result: type[_Result]) -> _Result:
         """Return the decoded response of `post`."""
-        try:
-            return msgspec.json.decode(self.post(path, body).content, type=result)
-        except msgspec.DecodeError as error:
-            raise RequestFailed(f"the response is not that of a database: {error}") from None
+        return decode_response(self.post(path, body), result)
 
     def post(self, path: str, body: Body, *, typecheck: bool = False) -> httpx.Response:
         """Return a successful response. Raises `RequestFailed`."""
+        return self.request("POST", path, body, {"x-typecheck": str(typecheck).lower()})
+
+    def request(
+        self, method: str, path: str, body: Body, headers: Mapping[str, str]
+    ) -> httpx.Response:
+        """Return a successful response. Raises `RequestFailed`."""
         give_up_s, backoff_s = None, BACKOFF_S
-        headers = {"x-typecheck": str(typecheck).lower()}
         bodies = repeat(body) if isinstance(body, bytes) else body
         while True:
             connection = self._connection
             try:
-                response = self._http.post(
-                    connection.endpoint + path, content=next(bodies), headers=headers
+                response = self._http.request(
+                    method, connection.endpoint + path, content=next(bodies), headers=headers
                 )
             except httpx.HTTPError as error:
                 reason = connection.describe_failure(error)
@@ -116,20 +126,20 @@ class ClusterClient:
         try:
             body = response.json()
             error, summary = body["error"], str(body.get("summary", ""))
-            code, message = str(error["code"]), str(error["message"])
-        except (ValueError, LookupError, TypeError):
+            code, message = str(error.get("code", "")), str(error["message"])
+        except (ValueError, LookupError, TypeError, AttributeError):
             code, summary, message = (
                 "",
                 "",
                 f"the server responded with HTTP {response.status_code}.",
             )
-        if response.status_code in _RETRIED:
+        if response.status_code in self.retried_statuses:
             return message
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             message = self._connection.describe_rejection()
         elif response.status_code == HTTPStatus.NOT_FOUND:
             message = "the server does not support this command; check --endpoint and its version"
-        raise RequestRefused(code, message, summary)
+        raise RequestRefused(response.status_code, code, message, summary)
 
     def _fail_over(self, failed: Connection) -> None:
         with self._lock:

@@ -11,6 +11,7 @@ from faunadb.cli.compact import compact
 from faunadb.cli.dev import dev, dev_ca, dev_member
 from faunadb.cli.export.command import export
 from faunadb.cli.importer.command import import_
+from faunadb.cli.schema.command import schema
 from faunadb.cli.serve import serve, worker
 from faunadb.cli.shell.command import shell
 from faunadb.server.process.exit_codes import USAGE
@@ -43,7 +44,7 @@ def commands() -> None:
 for _command in (
     *(serve, worker),
     *(dev, dev_member, dev_ca),
-    *(shell, export, import_, bulk),
+    *(shell, schema, export, import_, bulk),
     *ADMIN_COMMANDS,
     compact,
     *BACKUP_COMMANDS,

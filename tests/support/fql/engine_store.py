@@ -19,7 +19,7 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
 from support.fql.specification import KEY, STEPS_MAX
-from support.store import LEADER_TERM, StoreHarness
+from support.store import LEADER_TERM, StoreHarness, next_build_step
 
 SECOND_US = 1_000_000
 
@@ -110,6 +110,18 @@ class EngineStore:
             yield
         finally:
             self._read = None
+
+    def build_step(self) -> bool:
+        """Run one step of an index build. Return False if no build is pending."""
+        self.now_us += SECOND_US
+        with self.world.kv.read() as reader:
+            ids = self.world.ids.generate
+            view = next_build_step(
+                self.engine.view(reader, self._schemas(reader), self.now_us, ids)
+            )
+            if view is not None:
+                self._commit(view)
+        return view is not None
 
     def _schemas(self, reader: Any) -> Any:
         return lambda number: self.world.schemas.at(reader, number, self.now_us)

@@ -106,9 +106,8 @@ def parse_schema_request(
     if endpoint in _STATUS:
         return SchemaRequest("status", version=version, diff=style, details=details)
     if endpoint not in _POSTS:
-        return SchemaRequest(
-            "file" if name else endpoint, name=name, version=version, staged=staged
-        )
+        action = "file" if name else endpoint
+        return SchemaRequest(action, name=name, version=version, staged=staged, details=details)
     return SchemaRequest(
         endpoint,
         files=multipart(headers.get("content-type", ""), body),

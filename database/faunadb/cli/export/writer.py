@@ -163,7 +163,7 @@ def folder_names(collections: Iterable[ExportedCollection]) -> list[str]:
 
 
 def schema_paths(names: Iterable[str]) -> list[str]:
-    """Return a portable relative path for each schema file. A push accepts almost any name.
+    """Return a portable relative path for each schema file. The server is not trusted.
 
     >>> schema_paths(["shop/main.fsl", "../../etc.fsl", "Shop/Main.fsl"])
     ['shop/main.fsl', 'renamed.d/1-______etc.fsl', 'renamed.d/2-Shop_Main.fsl']

@@ -11,6 +11,7 @@ Note: definitions are compared by their canonical FSL text, so two notations for
 are equal.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -46,6 +47,7 @@ _NAMESPACES = {  # Collections and functions share a namespace.
     SystemCollection.COLLECTION: "collection or function",
     SystemCollection.FUNCTION: "collection or function",
 }
+_UNSAFE_PATH = re.compile(r"(^|/)\.{0,2}/|^[A-Za-z]:|[\\\x00-\x1f\x7f]")
 DefinitionKey = tuple[int, str]
 Files = dict[str, str]
 Definitions = dict[DefinitionKey, Fields]
@@ -232,5 +234,10 @@ def check_file_names(files: Mapping[str, Any]) -> None:
             )
         if not name.endswith(".fsl") or name.startswith("*"):
             raise InvalidSchemaFiles(f"Invalid filename `{name}`")
+        if _UNSAFE_PATH.search(name):  # Tools write the files to a directory.
+            raise InvalidSchemaFiles(
+                f"Invalid filename `{name}`. Use a relative path such as `shop/orders.fsl`, "
+                "without `.` or `..` as a folder, backslashes or control characters."
+            )
     if len(files) > FILES_MAX - (MAIN not in files):
         raise InvalidSchemaFiles("Too many files")

@@ -1,4 +1,4 @@
-"""Detection of the schema changes that discard stored data.
+"""Detection of the schema changes that discard stored data or remove a definition.
 
 A tool that pushes schemas unattended asks for this list with a diff, and requires a confirmation if
 it is not empty. Removing an index is not listed, because an index can be built again.
@@ -7,14 +7,22 @@ Note: a change is listed even if the collection is empty, because documents can 
 the diff and the push.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from faunadb.fql.catalog.protection import shortens_history, shortens_ttl
-from faunadb.fql.fsl.files import Files, diff_definitions, live_definitions, parse_files
+from faunadb.fql.fsl.files import (
+    KINDS,
+    Change,
+    Files,
+    diff_definitions,
+    live_definitions,
+    parse_files,
+)
 from faunadb.fql.fsl.to_definition import Fields, path_text
 from faunadb.fql.migrations.statements import parse_statements, unapplied
+from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.staged_view import STAGED
 from faunadb.fql.runtime.state import Doc, Runtime
@@ -51,6 +59,20 @@ def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
         descriptions = _describe(name, change.before, change.after)
         losses += [DataLoss(live.id, pushed_us, text) for text in descriptions]
     return losses
+
+
+def describe_destructive(rt: Runtime, changes: Iterable[Change]) -> list[str]:
+    """Describe the changes that discard data or remove a definition that the caller can see."""
+    descriptions: list[str] = []
+    for change in changes:
+        coll, name = change.key
+        if change.before is None or (coll in ADMIN_ONLY_COLLECTIONS and rt.caller.role != "admin"):
+            continue
+        if coll == SystemCollection.COLLECTION:
+            descriptions += _describe(name, change.before, change.after)
+        elif change.after is None:
+            descriptions.append(f"delete {KINDS[SystemCollection(coll)]} `{name}`")
+    return descriptions
 
 
 def _describe(name: str, before: Fields, after: Fields | None) -> Iterator[str]:

@@ -21,6 +21,7 @@ from faunadb.fql.fsl.files import (
     check_file_names,
     current_files,
     diff_definitions,
+    live_definitions,
     parse_files,
     without_access_rules,
 )
@@ -31,7 +32,7 @@ from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.state import Compiler, Context, Doc, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.schema_api.apply import apply_files, store_files
-from faunadb.fql.schema_api.data_loss import find_data_loss
+from faunadb.fql.schema_api.data_loss import describe_destructive, find_data_loss
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
 from faunadb.fql.schema_api.indexes import list_indexes
@@ -40,6 +41,8 @@ from faunadb.fql.schema_api.staging import (
     Rename,
     abandon,
     apply_renames,
+    background_builds,
+    changes_of_active,
     commit,
     implied_renames,
     stage,
@@ -72,8 +75,9 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     `diff` selects the diff format: "", semantic, summary or textual. `version` is the schema
     version that the client expects, in microseconds, or None to skip that check. `staged` selects
     the staged schema instead of the active one. `override` makes a push delete the files that it
-    omits. `details` is an extension for tools: a diff also lists the data that a push would discard
-    and locates every error.
+    omits. `details` is an extension for tools: a diff validates as a staged push does, locates
+    every error, and lists destructive changes and index builds. A status lists the destructive
+    changes, and a list of files includes their contents.
     """
 
     action: str
@@ -131,11 +135,17 @@ def handle_schema_request(
     if request.action == "indexes":
         return SchemaResponse(200, {"indexes": list_indexes(rt)})
     if request.action == "status":
-        return SchemaResponse(200, _status(rt, request.diff))
+        body: dict[str, Any] = {}
+        if request.details:  # `_status` tries the commit, so this must come first.
+            body["destructive"] = describe_destructive(rt, changes_of_active(rt))
+        return SchemaResponse(200, body | _status(rt, request.diff))
     files = staged_files(rt) if request.staged and rt.schema.is_staged else current_files(rt)
     files = _visible(rt, files)
     if request.action == "files":
-        return SchemaResponse(200, {"files": [{"filename": name} for name in sorted(files)]})
+        body = {"files": [{"filename": name} for name in sorted(files)]}
+        if request.details:
+            body |= {"contents": files, "omits_access_rules": context.role != "admin"}
+        return SchemaResponse(200, body)
     if request.action == "file":
         if request.name not in files:
             return SchemaResponse(404, {"message": "Not found"})
@@ -238,8 +248,9 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
         body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff, renames)}
         apply_renames(rt, renames)
         if request.details:
-            body["data_loss"] = find_data_loss(rt, after)
-        apply_files(rt, after, locate_errors=request.details)
+            body |= _validate_with_details(rt, after)
+        else:
+            apply_files(rt, after)
         if request.diff in ("", "semantic"):  # Every client shows this text before a push.
             body["diff"] += "".join(f"warning: {text}\n" for text in _warnings(rt))
         return SchemaResponse(200, body)
@@ -250,6 +261,17 @@ def _handle_push(rt: Runtime, request: SchemaRequest, before: Files) -> SchemaRe
 
 def _warnings(rt: Runtime) -> list[str]:
     return [line.text for line in rt.log if line.severity == "warning"]
+
+
+def _validate_with_details(rt: Runtime, files: Files) -> dict[str, Any]:
+    changes = diff_definitions(live_definitions(rt), parse_files(files).definitions)
+    details = {
+        "data_loss": find_data_loss(rt, files),
+        "destructive": describe_destructive(rt, changes),
+    }
+    with rt.view.catalog.staging():
+        apply_files(rt, files, locate_errors=True)
+        return {**details, "builds": background_builds(rt)}
 
 
 def _diff_files(

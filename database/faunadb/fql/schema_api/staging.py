@@ -17,7 +17,14 @@ from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.catalog.error_locations import check_files
 from faunadb.fql.catalog.protection import collection_deletion_failure, destructive_changes
-from faunadb.fql.fsl.files import DefinitionKey, Files, live_definitions, parse_files, patched_files
+from faunadb.fql.fsl.files import (
+    Change,
+    DefinitionKey,
+    Files,
+    live_definitions,
+    parse_files,
+    patched_files,
+)
 from faunadb.fql.runtime.budget import READ_STEPS
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.staged_view import (
@@ -79,6 +86,29 @@ def _staged_changes(rt: Runtime) -> Iterator[tuple[Document | None, Document | N
 
 def _key(definition: Document) -> DefinitionKey:
     return definition.coll, str(definition.data["name"])
+
+
+def changes_of_active(rt: Runtime) -> list[Change]:
+    """Return the staged changes of active definitions, under their active names.
+
+    Unlike a comparison of files, this distinguishes a rename from a deletion and a creation.
+    """
+    pairs = _staged_changes(rt)
+    return [Change(_key(old), old.data, new.data if new else None) for old, new in pairs if old]
+
+
+def background_builds(rt: Runtime) -> list[str]:
+    """Name the indexes that this transaction has added and could not build at once."""
+    builds = []
+    for coll in rt.redefined.values():
+        if coll is not None and (active := rt.schema.collections.get(coll.id)) is not None:
+            existing = {index.id for index in active.indexes}
+            builds += [
+                f"{_index_label(index)} of {coll.name}"
+                for index in coll.indexes
+                if index.status is not IndexStatus.COMPLETE and index.id not in existing
+            ]
+    return builds
 
 
 def staged_renames(rt: Runtime) -> list[Rename]:

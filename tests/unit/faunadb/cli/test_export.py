@@ -10,6 +10,7 @@ import pytest
 from faunadb.cli import cluster_client
 from faunadb.cli.export import writer
 from faunadb.cli.export.writer import ExportFailed
+from faunadb.fql.schema_api import endpoints
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.schema import SystemCollection
 from faunadb.node.query import export as export_pages
@@ -253,8 +254,12 @@ def test_pages_and_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert sizes == [len(line["text"]) for line in documents(files, "A")]
 
 
-def test_unsafe_names_stay_inside_the_destination(tmp_path: Path) -> None:
+def test_unsafe_names_stay_inside_the_destination(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The command does not rely on the server to refuse such names."""
     store = EngineStore()
+    monkeypatch.setattr(endpoints, "check_file_names", lambda _: None)
     push(store, "collection User {}\ncollection user {}", "../../escape.fsl")
     for number, name in enumerate(["..", "shop.orders"], 2000):
         store.world.define(number, {"name": name})

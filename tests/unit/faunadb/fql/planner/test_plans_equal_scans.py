@@ -24,7 +24,6 @@ from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.writes.effects import conflicts
 from support.fql import scan_data
 from support.fql.engine_store import SECOND_US, EngineStore
-from support.store import LEADER_TERM, next_build_step
 
 LONG = "m" * 300  # Index keys hold only the beginning of this string.
 FAMILIES = [
@@ -118,19 +117,6 @@ class Scenario:
         if rng.random() < 0.3:
             self.indexes.append(([".a", ".b", ".c"], []))
             self.store.query("C.definition.update({ constraints: [{ unique: ['a', 'b', 'c'] }] })")
-
-    def build_step(self) -> bool:
-        store = self.store
-        store.now_us += 1_000_000
-        with store.world.kv.read() as reader:
-            root = store.engine.view(
-                reader, store._schemas(reader), store.now_us, store.world.ids.generate
-            )
-            view = next_build_step(root)
-            if view is not None:
-                store.world.now_us = store.now_us - 1
-                store.world.commit(view.effects(store.world.overlay.last, LEADER_TERM))
-        return view is not None
 
     def condition(self, path: str, *, is_term: bool) -> str:
         rng = self.rng
@@ -289,7 +275,7 @@ def run_scenario(seed: int, outcomes: Counter[str]) -> None:
         patch.object(index_backfill, "STEP_VISITED_MAX", 8),
     ):
         scenario.define()
-        while scenario.build_step():
+        while scenario.store.build_step():
             scenario.write(2)
             scenario.check(2)
     for round_number in range(2):

@@ -1,0 +1,185 @@
+"""The subcommands of `faunadb schema`. Their options are described in `command.py`."""
+
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from faunadb.api.endpoints.ansi import colored
+from faunadb.cli.progress import ProgressLine
+from faunadb.cli.schema.client import SchemaChanged, SchemaClient, Staged
+from faunadb.cli.schema.directory import Files, check_targets, read_files, write_file
+
+POLL_S, POLL_MAX_S = 0.1, 2.0
+DIFFERENT = 2  # The exit code of `diff --exit-code`. An error has the code 1.
+_NEXT_STEPS = {
+    "pending": "Its indexes are being built. `schema commit` waits for them and activates it.",
+    "ready": "Activate it with `schema commit`, or discard it with `schema abandon`.",
+    "failed": "Discard it with `schema abandon`, correct the cause, and push again.",
+}
+
+
+def pull(database: SchemaClient, directory: Path, *, staged: bool, is_confirmed: bool) -> None:
+    if staged:
+        _require_staged(database)
+    listing, local = database.files(staged=staged), read_files(directory)
+    if listing.omits_access_rules:
+        raise click.ClickException(
+            "pulling requires an admin secret. This secret cannot read roles and access providers, "
+            "so a push of the pulled files would delete them."
+        )
+    remote = listing.contents
+    changed = sorted(name for name in {*local, *remote} if local.get(name) != remote.get(name))
+    check_targets(directory, remote, changed)
+    losses = [
+        f"{'overwrite' if name in remote else 'delete'} {directory / name}"
+        for name in changed
+        if name in local
+    ]
+    _confirm(losses, is_confirmed=is_confirmed)
+    for name in sorted(changed, key=remote.__contains__):  # A new name may differ only in case.
+        write_file(directory / name, remote.get(name))
+        click.echo(f"{'Wrote' if name in remote else 'Deleted'} {directory / name}")
+    if not changed:
+        click.echo(f"{directory} is up to date." if remote else "The schema is empty.")
+
+
+def diff(database: SchemaClient, directory: Path, *, text: bool, exit_code: bool) -> None:
+    files, style = _files_to_push(directory), "textual" if text else "semantic"
+    preview = database.preview(files, style)
+    click.echo(colored(preview.diff, style) or "No differences.\n", nl=False)
+    _list("A push needs confirmation, because it would:", preview.destructive)
+    _list("A push would build in the background:", preview.builds)
+    if exit_code and (preview if text else database.preview(files, "summary")).diff:
+        sys.exit(DIFFERENT)
+
+
+def push(database: SchemaClient, directory: Path, *, only_stage: bool, is_confirmed: bool) -> None:
+    files = _files_to_push(directory)
+    preview, staged = database.preview(files), database.staged()
+    is_resumed = staged.status != "none"
+    if is_resumed and database.preview(files, "summary", staged=True).diff:
+        raise click.ClickException(
+            "a different schema is staged, and this push would discard it. Inspect it with "
+            "`schema status`, and then run `schema commit` or `schema abandon`."
+        )
+    click.echo(colored(preview.diff, "semantic"), nl=False)
+    _confirm(preview.destructive, is_confirmed=is_confirmed)
+    if not (only_stage or is_resumed or preview.builds):
+        is_changed = database.update(files, preview.version, staged=False) != preview.version
+        click.echo("The schema was pushed." if is_changed else "The schema is up to date.")
+        return
+    database.update(files, preview.version, staged=True)
+    if only_stage:
+        _show_status(database.staged())
+    else:
+        _finish_push(database, files, preview.destructive)
+
+
+def _finish_push(database: SchemaClient, files: Files, confirmed: Sequence[str]) -> None:
+    """Commit the staged `files` when they are ready, or abandon them if a build fails."""
+    click.echo("The schema is staged, and will be committed when its indexes are built.")
+    staged = _await_builds(database)
+    current = database.preview(files, "summary", staged=True)
+    is_ours = not current.diff and set(staged.destructive) <= set(confirmed)
+    if not is_ours or current.version != staged.version:
+        raise SchemaChanged
+    if staged.status == "failed":
+        database.abandon(staged.version)
+        raise click.ClickException(
+            "the staged schema failed and was abandoned. The active schema is unchanged. Correct "
+            f"the cause and push again.\n{staged.pending_summary.rstrip()}"
+        )
+    if staged.status != "none":  # Otherwise another client has committed the same files.
+        database.commit(staged.version)
+    click.echo("The schema was pushed.")
+
+
+def status(database: SchemaClient) -> None:
+    staged = database.staged()
+    click.echo(colored(staged.diff, "semantic"), nl=False)
+    _list("A commit needs confirmation, because it would:", staged.destructive)
+    _show_status(staged)
+
+
+def commit(database: SchemaClient, *, is_confirmed: bool) -> None:
+    shown = _require_staged(database)
+    click.echo(colored(shown.diff, "semantic"), nl=False)
+    _confirm(shown.destructive, is_confirmed=is_confirmed)
+    staged = _await_builds(database) if shown.status == "pending" else shown
+    if (staged.diff, staged.destructive) != (shown.diff, shown.destructive):
+        raise SchemaChanged
+    if staged.status == "failed":
+        reason = staged.pending_summary.rstrip()
+        raise click.ClickException(f"the staged schema failed. {_NEXT_STEPS['failed']}\n{reason}")
+    database.commit(staged.version)
+    click.echo("The staged schema was committed.")
+
+
+def abandon(database: SchemaClient) -> None:
+    staged = _require_staged(database)
+    database.abandon(staged.version)
+    click.echo(colored(staged.diff, "semantic"), nl=False)
+    click.echo("The staged schema was abandoned. The active schema is unchanged.")
+
+
+def _files_to_push(directory: Path) -> Files:
+    if files := read_files(directory):
+        return files
+    raise click.ClickException(
+        f"{directory} has no .fsl file with any content. Create one, or run `schema pull`."
+    )
+
+
+def _require_staged(database: SchemaClient) -> Staged:
+    staged = database.staged()
+    if staged.status == "none":
+        raise click.ClickException("no schema is staged. Stage one with `schema push --stage`.")
+    return staged
+
+
+def _show_status(staged: Staged) -> None:
+    if staged.status == "none":
+        click.echo("No schema is staged.")
+    else:
+        click.echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
+        click.echo(staged.pending_summary, nl=False)
+
+
+def _await_builds(database: SchemaClient) -> Staged:
+    """Show the progress of the staged schema, and return it when it is no longer pending."""
+    progress, pause_s = ProgressLine(), POLL_S
+    try:
+        while (staged := database.staged()).status == "pending":
+            lines = staged.pending_summary.splitlines()
+            progress.show(" ".join(line.strip(" *~") for line in lines))
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, POLL_MAX_S)
+    except KeyboardInterrupt:
+        progress.show(
+            "The schema remains staged. Run the same command again to resume, or discard it with "
+            "`schema abandon`.",
+            is_final=True,
+        )
+        raise
+    finally:
+        progress.close()
+    return staged
+
+
+def _list(title: str, items: Sequence[str], *, err: bool = False) -> None:
+    if items:
+        click.echo("\n".join([title, *(f"  - {item}" for item in items)]), err=err)
+
+
+def _confirm(losses: Sequence[str], *, is_confirmed: bool) -> None:
+    """List the losses, and raise `ClickException` unless there are none or they are confirmed."""
+    _list("This command will:", losses, err=True)
+    if not losses or is_confirmed:
+        return
+    if not sys.stdin.isatty():
+        raise click.ClickException("nothing was changed. To confirm, run the command with --yes.")
+    if not click.confirm("Continue?", err=True):
+        raise click.ClickException("nothing was changed.")

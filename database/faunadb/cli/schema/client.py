@@ -1,0 +1,107 @@
+"""The client of the `/schema/1` endpoints.
+
+Note: every write names the schema version that it is based on. It is therefore safe to repeat, and
+it cannot apply a change that differs from the one that the user saw.
+"""
+
+from http import HTTPStatus
+from typing import TypeVar
+
+import httpx
+import msgspec
+
+from faunadb.cli.cluster_client import ClusterClient, RequestFailed, RequestRefused, decode_response
+from faunadb.cli.schema.directory import Files
+
+_Result = TypeVar("_Result")
+
+
+class SchemaChanged(RequestFailed):
+    """The schema no longer has the version that a request named."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the schema changed while this command was running. Run the command again to see "
+            "what remains to be done."
+        )
+
+
+class Version(msgspec.Struct, frozen=True):
+    """The schema version that a response describes."""
+
+    version: int
+
+
+class Listing(Version, frozen=True):
+    """The files of a schema. Only those that an admin receives have roles and access providers."""
+
+    contents: Files
+    omits_access_rules: bool
+
+
+class Changes(Version, frozen=True):
+    """The difference from the active schema, and the parts of it that need confirmation."""
+
+    diff: str
+    destructive: list[str]
+
+
+class Preview(Changes, frozen=True):
+    """The effect of a push. `builds` names the indexes that would be built in the background."""
+
+    builds: list[str]
+
+
+class Staged(Changes, frozen=True):
+    """The staged schema. `pending_summary` lists what blocks its commit."""
+
+    status: str  # none, pending, ready or failed
+    pending_summary: str
+
+
+class SchemaClient(ClusterClient):
+    """The schema of one database. Every method raises `RequestFailed`."""
+
+    retried_statuses = ClusterClient.retried_statuses - {HTTPStatus.CONFLICT}
+
+    def files(self, *, staged: bool) -> Listing:
+        return self._call("GET", f"files?details=true&staged={staged}", Listing)
+
+    def staged(self) -> Staged:
+        return self._call("GET", "staged/status?details=true&diff=semantic", Staged)
+
+    def preview(self, files: Files, style: str = "semantic", *, staged: bool = False) -> Preview:
+        """Validate the files, and compare them with the active schema or the staged one.
+
+        Note: a semantic diff includes warnings, so it may have text although nothing differs.
+        """
+        return self._call("POST", f"diff?details=true&diff={style}&staged={staged}", Preview, files)
+
+    def update(self, files: Files, version: int, *, staged: bool) -> int:
+        """Push the files, and return the new version. It is `version` if nothing changed."""
+        path = f"update?version={version}&staged={staged}"
+        return self._call("POST", path, Version, files).version
+
+    def commit(self, version: int) -> None:
+        self._call("POST", f"staged/commit?version={version}", Version)
+
+    def abandon(self, version: int) -> None:
+        self._call("POST", f"staged/abandon?version={version}", Version)
+
+    def _call(
+        self, method: str, path: str, result: type[_Result], files: Files | None = None
+    ) -> _Result:
+        parts = {name: (None, text) for name, text in (files or {}).items()}
+        form = httpx.Request(method, "/", files=parts)
+        try:
+            response = self.request(method, f"/schema/1/{path}", form.read(), form.headers)
+        except RequestRefused as error:
+            if error.status == HTTPStatus.CONFLICT:
+                raise SchemaChanged from None
+            if error.status == HTTPStatus.FORBIDDEN:
+                raise RequestFailed(
+                    f"{error.message.rstrip('.')}. Changing the schema requires the role admin, "
+                    "and reading it requires admin, server or server-readonly."
+                ) from None
+            raise
+        return decode_response(response, result)

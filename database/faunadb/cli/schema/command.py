@@ -1,0 +1,103 @@
+"""The options and help text of `faunadb schema`, which `kubectl fauna schema` shares.
+
+Note: `faunadb serve` imports this module, so the implementation is imported only when it runs.
+"""
+
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from faunadb.cli.connection import Connection, connection_options
+from faunadb.cli.options import Decorator, option_group, retry_option
+
+SCHEMA_HELP = """Keep the schema of a database in a directory of .fsl files.
+
+A change that discards data or deletes a definition needs confirmation: at a prompt on a terminal,
+and otherwise with --yes.
+"""
+_directory = click.argument(
+    "directory", type=click.Path(exists=True, file_okay=False, path_type=Path)
+)
+_yes = partial(click.option, "-y", "--yes", "is_confirmed", is_flag=True)
+_confirm_changes = _yes(help="Confirm changes that discard data or delete definitions.")
+
+
+@dataclass(frozen=True)
+class Subcommand:
+    """A subcommand without its connection. `name` is also that of its function in `actions.py`."""
+
+    name: str
+    help: str
+    own_options: tuple[Decorator, ...] = ()
+
+    @property
+    def options(self) -> Decorator:
+        return option_group(*self.own_options, retry_option)
+
+    def run(self, connection: Connection, retry_s: int, **options: Any) -> None:
+        """Run with the values of `options`."""
+        from faunadb.cli.schema import actions, client  # noqa: PLC0415 - see the note above
+
+        database = client.SchemaClient(connection, retry_s)
+        try:
+            getattr(actions, self.name)(database, **options)
+        finally:
+            database.close()
+
+
+SUBCOMMANDS = (
+    Subcommand(
+        "pull",
+        "Write the schema to DIRECTORY.\n\nOverwriting or deleting a local .fsl file needs "
+        "confirmation. An admin secret is required, because others cannot read roles.",
+        (
+            click.argument("directory", type=click.Path(file_okay=False, path_type=Path)),
+            click.option("--staged", is_flag=True, help="Write the staged schema."),
+            _yes(help="Confirm that local files are overwritten or deleted."),
+        ),
+    ),
+    Subcommand(
+        "diff",
+        "Validate the files in DIRECTORY, and show what a push would change.",
+        (
+            _directory,
+            click.option("--text", is_flag=True, help="Compare lines instead of definitions."),
+            click.option("--exit-code", is_flag=True, help="Exit with 2 if there is a difference."),
+        ),
+    ),
+    Subcommand(
+        "push",
+        "Replace the schema with the .fsl files in DIRECTORY and its subdirectories.\n\nIf an "
+        "index must be built in the background, the schema is staged, and committed when the index "
+        "is ready. Run an interrupted push again to resume it. An admin secret is required.",
+        (
+            _directory,
+            click.option(
+                "--stage",
+                "only_stage",
+                is_flag=True,
+                help="Only stage the schema. Activate it later with `schema commit`.",
+            ),
+            _confirm_changes,
+        ),
+    ),
+    Subcommand("status", "Show the staged schema and the progress of its index builds."),
+    Subcommand(
+        "commit",
+        "Wait for the indexes of the staged schema, and make it the active schema.",
+        (_confirm_changes,),
+    ),
+    Subcommand("abandon", "Discard the staged schema. The active schema stays as it is."),
+)
+
+
+@click.group(help=SCHEMA_HELP)
+def schema() -> None:
+    pass
+
+
+for _each in SUBCOMMANDS:
+    schema.command(_each.name, help=_each.help)(_each.options(connection_options(_each.run)))

@@ -1,0 +1,303 @@
+"""Tests of `faunadb schema` and `kubectl fauna schema`, with a query engine as the server."""
+
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
+import httpx
+import pytest
+from click.testing import CliRunner
+
+from fauna_plugin.__main__ import commands
+from fauna_plugin.client_commands import schema
+from faunadb.api.endpoints.schema import parse_schema_request, schema_response
+from faunadb.cli.schema import actions
+from faunadb.fql.schema_api import endpoints
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.node.requests import Query
+from faunadb.store.catalog import definitions
+from support.fql.engine_store import EngineStore, caller_of
+from support.importing import InProcess
+
+ITEMS = {
+    "collection `Old`": "collection Old {}\n",
+    "function `one`": "function one() { 1 }\n",
+    "role `reader`": "role reader { privileges A { read } }\n",
+    "access provider `sso`": 'access provider sso { issuer "https://a.example"; '
+    'jwks_uri "https://a.example/keys" }\n',
+}
+PLAIN = "collection A {\n  n: Int\n}\n"
+INDEXED = "collection A {\n  n: Int\n  index byN { terms [.n] }\n}\n"
+
+
+class Server:
+    """A database and a directory. `before` is called with each request before it is evaluated.
+
+    Indexes are built while the command sleeps.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self.store, self.who, self.directory = EngineStore(), "admin", directory
+        self.before: Callable[[httpx.Request], object] = lambda _: None
+        self.while_sleeping: Callable[[], object] = self.build
+        self.writes: list[str] = []
+
+    def handle(self, request: httpx.Request) -> httpx.Response:
+        self.before(request)
+        url = request.url
+        parsed = parse_schema_request(
+            request.method, url.path, url.query.decode(), request.headers, request.read()
+        )
+        if parsed.writes:
+            self.writes.append("stage" if parsed.staged else parsed.action)
+        query = Query(b"", caller=caller_of(self.who), schema=parsed)
+        outcome = self.store.respond(query, commit=parsed.writes)
+        response = schema_response(parsed, outcome)
+        return httpx.Response(response.status, content=response.body)
+
+    def build(self) -> None:
+        while self.store.build_step():
+            pass
+
+    def run(self, verb: str, *options: str, status: int = 0, typed: str = "") -> str:
+        directory = [str(self.directory)] if verb in ("pull", "diff", "push") else []
+        line = ["schema", verb, "orders", *directory, *options, "-n", "shop"]
+        result = CliRunner().invoke(commands, line, input=typed, catch_exceptions=False)
+        assert status == result.exit_code, result.output
+        return result.output
+
+    def write(self, text: str, name: str = "main.fsl") -> None:
+        (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.directory / name).write_bytes(text.encode())
+
+    def push(self, text: str, *options: str, status: int = 0, typed: str = "") -> str:
+        self.write(text)
+        return self.run("push", *options, status=status, typed=typed)
+
+    def local(self) -> dict[str, str]:
+        paths = (path for path in self.directory.rglob("*") if path.is_file())
+        return {str(path.relative_to(self.directory)): path.read_bytes().decode() for path in paths}
+
+    def active(self) -> dict[str, str]:
+        return dict(self.store.schema(SchemaRequest("files", details=True))["data"]["contents"])
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
+    found = Server(tmp_path / "schema")
+    connection = InProcess("http://tunnel", "root", is_forwarded=True, handle=found.handle)
+    monkeypatch.setattr(schema, "connect", lambda *_: nullcontext(connection))
+    monkeypatch.setattr(actions, "time", SimpleNamespace(sleep=lambda _: found.while_sleeping()))
+    return found
+
+
+@pytest.fixture
+def large(server: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
+    """A server whose collection `A` has too many documents to be indexed at once."""
+    monkeypatch.setattr(definitions, "SYNC_BUILD_DOCUMENTS_MAX", 2)
+    server.push(PLAIN)
+    server.store.data("[1, 2, 3].forEach(n => A.create({ n: n }))")
+    server.writes.clear()
+    return server
+
+
+def test_files_survive_a_push_and_a_pull_unchanged(server: Server) -> None:
+    files = {"main.fsl": "// Größe\r\ncollection A {}\r\n", "a b/ü.fsl": ITEMS["role `reader`"]}
+    for name, text in {**files, ".git/x.fsl": "?", "notes.txt": "?", "blank.fsl": "\n"}.items():
+        server.write(text, name)
+
+    assert "Adding collection `A`" in server.run("push")
+    assert ["update"] == server.writes
+    assert "The schema is up to date.\n" == server.run("push")
+    assert "No differences.\n" == server.run("diff", "--exit-code")
+    server.directory = server.directory.with_name("copy")
+    server.run("pull")
+    assert files == server.local()
+
+
+def test_invalid_file_is_reported_with_its_position(server: Server) -> None:
+    assert "main.fsl:2:" in server.push("collection A {\n  n: }", status=1)
+    assert [] == server.writes
+
+
+def test_directory_without_schema_files_is_not_pushed(server: Server) -> None:
+    server.push(PLAIN)
+    assert "has no .fsl file" in server.push("\n", "--yes", status=1)
+
+
+def test_diff_changes_nothing(large: Server) -> None:
+    large.write(INDEXED)
+
+    assert "index byN of A" in large.run("diff", "--exit-code", status=2)
+    assert "+   index byN" in large.run("diff", "--text")
+    assert "No schema is staged.\n" == large.run("status")
+
+
+@pytest.mark.parametrize("item", ITEMS)
+@pytest.mark.parametrize("is_staged", [False, True])
+def test_removal_needs_confirmation(server: Server, item: str, *, is_staged: bool) -> None:
+    whole = PLAIN + "".join(ITEMS.values())
+    server.push(whole)
+    server.write(whole.replace(ITEMS[item], ""))
+    verb = "commit" if is_staged else "push"
+    if is_staged:
+        server.run("push", "--stage", "--yes")
+
+    output = server.run(verb, status=1, typed="y\n")  # Input from a pipe is not a confirmation.
+
+    assert f"  - delete {item}" in output
+    assert "--yes" in output
+    assert {"main.fsl": whole} == server.active()
+    server.run(verb, "--yes")
+    assert server.local() == server.active()
+
+
+@pytest.mark.parametrize(("answer", "status"), [("y\n", 0), ("n\n", 1), ("\n", 1)])
+def test_terminal_gets_a_prompt(
+    server: Server, monkeypatch: pytest.MonkeyPatch, answer: str, status: int
+) -> None:
+    monkeypatch.setattr(actions, "sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    server.push(PLAIN)
+    dropped = "collection A {\n  m: Int?\n  migrations {\n    drop .n\n    add .m\n  }\n}"
+
+    output = server.push(dropped, status=status, typed=answer)
+
+    assert "drop field `.n` from collection `A`\nContinue?" in output
+    assert {"main.fsl": PLAIN if status else dropped} == server.active()
+
+
+def test_staged_deletion_is_distinguished_from_a_rename(server: Server) -> None:
+    server.push("collection A {}\ncollection B {}")
+    server.run("push", "--stage")
+    server.store.data("Collection.byName('A')!.update({ name: 'C' })")
+    server.store.data("Collection.byName('B')!.delete()")
+    server.store.data("Collection.create({ name: 'B' })")
+
+    output = server.run("commit", status=1)
+
+    assert ["  - delete collection `B` and its documents"] == [
+        line for line in output.splitlines() if line.startswith("  - delete")
+    ]
+
+
+def test_push_does_not_apply_more_than_was_shown(server: Server) -> None:
+    server.push(PLAIN)
+    server.before = lambda request: (
+        request.url.path.endswith("update") and server.store.data("Collection.create({name: 'B'})")
+    )
+
+    assert "the schema changed" in server.push(INDEXED, "--yes", status=1)
+    assert "collection B" in server.active()["main.fsl"]
+
+
+def test_push_with_an_index_build_stages_waits_and_commits(large: Server) -> None:
+    large.push(INDEXED)
+
+    assert ["stage", "commit"] == large.writes
+    assert 1 == large.store.data("A.byN(2).count()")
+
+
+def test_push_stages_the_migration_of_a_unique_field(large: Server) -> None:
+    large.push("collection A {\n  n: Int\n  unique [.n]\n}")
+    text = "collection A { n: Int; unique [.n]; migrations { drop .n; add .n; backfill .n = 0 } }"
+    unstaged = large.store.schema(SchemaRequest("diff", (("main.fsl", text),)))
+    assert "must be rebuilt first" in unstaged["data"]["message"]
+
+    large.push(text, "--yes")
+
+    assert ["stage", "commit"] * 2 == large.writes
+
+
+def test_staged_schema_waits_for_its_commit(large: Server) -> None:
+    assert "Staged schema: pending" in large.push(INDEXED, "--stage")
+    assert "index byN: building" in large.run("status")
+    assert {"main.fsl": PLAIN} == large.active()
+    assert "up to date" in large.run("pull", "--staged")
+    large.run("commit")
+    assert {"main.fsl": INDEXED} == large.active()
+
+
+def test_interrupted_push_resumes_with_the_index_that_was_built(large: Server) -> None:
+    def interrupt() -> None:
+        raise KeyboardInterrupt
+
+    large.while_sleeping = interrupt
+    assert "remains staged" in large.push(INDEXED, status=1)
+    large.build()
+
+    large.run("push")
+
+    assert {"main.fsl": INDEXED} == large.active()
+
+
+def test_push_does_not_discard_another_staged_schema(large: Server) -> None:
+    large.push(INDEXED, "--stage")
+
+    assert "schema abandon" in large.push(PLAIN, "--yes", status=1)
+    assert ["stage"] == large.writes
+    large.run("abandon")
+    assert "no schema is staged" in large.run("commit", status=1)
+
+
+@pytest.mark.parametrize("verb", ["push", "commit"])
+def test_change_during_the_build_is_not_committed(large: Server, verb: str) -> None:
+    large.push(INDEXED, "--stage")
+    large.while_sleeping = lambda: (large.build(), large.store.data("A.definition.delete()"))
+
+    assert "the schema changed" in large.run(verb, "--yes", status=1)
+    assert {"main.fsl": PLAIN} == large.active()
+
+
+def test_push_abandons_its_schema_if_a_build_fails(large: Server) -> None:
+    failing = "compute all = (a => Array.sequence(0, 15000))"
+    text = f"collection A {{\n  n: Int\n  {failing}\n  index all2 {{ terms [mva(.all)] }}\n}}"
+
+    assert "index all2: failed" in large.push(text, status=1)
+    assert ["stage", "abandon"] == large.writes
+
+
+def test_server_secret_neither_learns_of_roles_nor_pulls_files_without_them(server: Server) -> None:
+    server.push(PLAIN + ITEMS["role `reader`"])
+    server.push(PLAIN, "--stage", "--yes")
+    server.who = "server"
+
+    assert "reader" not in server.run("diff") + server.run("status")
+    assert "requires an admin secret" in server.run("pull", "--yes", status=1)
+    assert "requires the role admin" in server.run("abandon", status=1)
+
+
+def test_pull_replaces_local_files_only_after_confirmation(server: Server) -> None:
+    server.push(PLAIN)
+    local = {"main.fsl": INDEXED, "new/b.fsl": "collection B {}", "notes.txt": "mine"}
+    for name, text in local.items():
+        server.write(text, name)
+
+    output = server.run("pull", status=1)
+
+    assert f"overwrite {server.directory}/main.fsl" in output
+    assert f"delete {server.directory}/new/b.fsl" in output
+    assert local == server.local()
+    server.run("pull", "--yes")
+    assert {"main.fsl": PLAIN, "notes.txt": "mine"} == server.local()
+
+
+@pytest.mark.parametrize(
+    "name", ["../x.fsl", "{outside}/x.fsl", "link/x.fsl", "link.fsl", ".git/x.fsl", "x.sh", "A.fsl"]
+)
+def test_pull_writes_nothing_if_a_name_is_unsafe(
+    server: Server, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    outside = server.directory.with_name("outside")
+    outside.mkdir()
+    server.directory.mkdir()
+    if name.startswith("link"):
+        link = server.directory / name.partition("/")[0]
+        link.symlink_to(outside / "x.fsl" if link.suffix else outside)
+    monkeypatch.setattr(endpoints, "check_file_names", lambda _: None)
+    files = ("a.fsl", PLAIN), (name.format(outside=outside), "collection B {}")
+    server.store.schema(SchemaRequest("update", files))
+
+    server.run("pull", "--yes", status=1)
+
+    assert [] == [path for path in outside.parent.rglob("*") if path.is_file()]
