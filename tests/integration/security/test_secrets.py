@@ -8,7 +8,7 @@ import pytest
 from fauna import fql
 from fauna.client import Client
 from fauna.encoding import QuerySuccess
-from fauna.errors import AuthenticationError, QueryRuntimeError
+from fauna.errors import AuthenticationError, QueryCheckError, QueryRuntimeError
 from fauna.query.models import NullDocument
 
 from support.process.cluster import SECRET, TIMEOUT_S, Cluster
@@ -36,7 +36,7 @@ class Session:
 
     def error_code(self, text: str) -> str:
         """Run a query that must fail and return its error code."""
-        with pytest.raises(QueryRuntimeError) as error:
+        with pytest.raises((QueryCheckError, QueryRuntimeError)) as error:
             self.query(text)
         return str(error.value.code)
 
