@@ -5,9 +5,12 @@ have equal `ArgumentTypes`, so they can share one result of the type checker.
 
 The types are derived from an `ArgumentShapes`, which holds the same facts in plain tuples. It is
 much cheaper to build and to hash, so it serves as the cache key of each request.
+
+Values that are written into the text are masked instead, by `mask_literals`.
 """
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+import re
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -51,6 +54,16 @@ _SCALARS: dict[type, Type] = {
     Date: DATE,
     Uuid: Scalar("UUID"),
 }
+MASK = "987654321"
+_MASKED_CHARS_MAX = 4096
+_LITERAL = re.compile(
+    r"""(?P<string> "[^"\\#]*" | (?<![\w'])'[^'\\#]*' ) (?P<key> \s*: )?
+      | (?<![\w.\0]) (?<![eE][+-]) [0-9]{1,9} (?P<fraction> \.[0-9]{0,5}[1-9] )? (?![\w.])""",
+    re.VERBOSE,
+)
+# Escapes, interpolations, comments and heredocs, which `_LITERAL` cannot read. Indexing and a `let`
+# with a type, where the value of a literal selects a type.
+_NOT_MASKABLE = re.compile(r"""[\\#]|//|/\*|<<|[\w)\]}!."'\0]\s*\[|\blet\s+[\w']+\s*:""")
 ArgumentShapes = tuple[tuple[Hashable, ...], tuple[tuple[str, Hashable], ...]]
 
 
@@ -67,12 +80,49 @@ def argument_shapes(values: Sequence[Any], arguments: Mapping[str, Any]) -> Argu
     return _shapes(values, 0), tuple(variables)
 
 
-def argument_types(shapes: ArgumentShapes) -> ArgumentTypes:
-    """Return the types of the values in a request. They do not depend on the schema."""
+def argument_types(
+    shapes: ArgumentShapes, check_time: Callable[[], None] | None = None
+) -> ArgumentTypes:
+    """Return the types of the values in a request. They do not depend on the schema.
+
+    `check_time` is called for each object and array, and may raise `OverBudget`.
+    """
+
+    def convert(shape: Any) -> Type:
+        if not isinstance(shape, tuple):
+            return shape if isinstance(shape, Type) else _SCALARS[shape]
+        if check_time is not None:
+            check_time()
+        if shape[0] is dict:
+            return record(dict(zip(shape[1], map(convert, shape[2]), strict=True)))
+        elements = dict.fromkeys(map(convert, shape[1]))
+        return container("Array", union(elements)) if elements else tuple_of(())
+
     placeholders, variables = shapes
     return ArgumentTypes(
-        tuple(map(_type, placeholders)), tuple([(name, _type(shape)) for name, shape in variables])
+        tuple(map(convert, placeholders)), tuple([(name, convert(one)) for name, one in variables])
     )
+
+
+def mask_literals(text: str) -> str:
+    """Replace string and number literals with `MASK` in the same type, or return `text` as it is.
+
+    The mask is not among the allowed values of any field. If the masked query has no type errors or
+    warnings, and its type does not contain the mask, the original therefore has the same verdict.
+
+    >>> mask_literals('T.create({ "a": "tea", b: 3, c: 1.5 })')
+    'T.create({ "a": "987654321", b: 987654321, c: 987654321.5 })'
+    """
+    if len(text) > _MASKED_CHARS_MAX:
+        return text
+    masked = _LITERAL.sub(_mask, text)
+    return text if _NOT_MASKABLE.search(masked) else masked
+
+
+def _mask(literal: re.Match[str]) -> str:
+    if literal["string"]:
+        return literal[0] if literal["key"] else f'"{MASK}"'
+    return f"{MASK}.5" if literal["fraction"] else MASK
 
 
 def _shapes(values: Iterable[Any], depth: int) -> tuple[Hashable, ...]:
@@ -102,14 +152,3 @@ def _shape(value: Any, depth: int) -> Any:
         name = "Credential" if coll == "Credentials" else DEFINITION_TYPES.get(coll, coll)
         return Document(name, Presence.EITHER)
     return kind if kind in _SCALARS else ANY
-
-
-def _type(shape: Any) -> Type:
-    if isinstance(shape, Type):
-        return shape
-    if not isinstance(shape, tuple):
-        return _SCALARS[shape]
-    if shape[0] is dict:
-        return record(dict(zip(shape[1], map(_type, shape[2]), strict=True)))
-    elements = dict.fromkeys(map(_type, shape[1]))
-    return container("Array", union(elements)) if elements else tuple_of(())

@@ -27,7 +27,7 @@ from faunadb.fql.typecheck.static_types import (
 from faunadb.fql.typecheck.work import Work
 from faunadb.model.schema import CollectionDefinition, FunctionDefinition, Schema
 
-_UNCHECKED_TYPES = frozenset({"_", "Document", "NullDoc", "Uuid"})
+_UNCHECKED_TYPES = frozenset({"_", "Document", "NullDoc", "NullDocument", "Uuid"})
 _CHARS_PER_UNIT = 8
 
 

@@ -2,8 +2,9 @@
 
 A request only decodes its values. Its program is cached by the query text and the argument names.
 The verdict of the type checker is cached by the text, the types of the values and whether the
-caller may see the schema. In addition, the decoded request is kept from its first use to its
-second: a member prepares each query once to route it and once to evaluate it.
+caller may see the schema. Texts that differ only in their literals usually share one check. In
+addition, the decoded request is kept from its first use to its second: a member prepares each query
+once to route it and once to evaluate it.
 
 Note: every key includes the database and its schema version. Both the verdict and whether a program
 is read-only depend on the schema, for example on the bodies of the functions that it calls.
@@ -22,7 +23,13 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_diagnostic, summary
-from faunadb.fql.typecheck.arguments import ArgumentShapes, argument_shapes, argument_types
+from faunadb.fql.typecheck.arguments import (
+    MASK,
+    ArgumentShapes,
+    argument_shapes,
+    argument_types,
+    mask_literals,
+)
 from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import InvalidTemplateValue, decode_request
 from faunadb.fql.wire.tagged import Format
@@ -128,8 +135,12 @@ class ProgramCache:
         if found is not None:
             self.verdict_lookups.hits += 1
             return found
-        self.verdict_lookups.misses += 1
-        found = _check_types(prepared, shapes, schema, budget, sees_schema=sees_schema)
+        if (masked := mask_literals(text)) != text:
+            general = msgspec.structs.replace(prepared, text=masked)
+            found = self.check_types(general, schema, budget, sees_schema=sees_schema)
+        if not isinstance(found, TypeCheckResult) or found.warnings or MASK in found.static_type:
+            self.verdict_lookups.misses += 1
+            found = _check_types(prepared, shapes, schema, budget, sees_schema=sees_schema)
         size_bytes = text_bytes(text) + _BYTES_PER_SHAPE_CHAR * len(repr(shapes))
         if isinstance(found, TypeCheckResult):
             size_bytes += text_bytes(found.static_type, *found.warnings)
@@ -193,8 +204,9 @@ def _check_types(
     sees_schema: bool,
 ) -> TypeCheckResult | QueryResponse:
     text, source = prepared.text, SourceText(prepared.text, check_time=budget.check_time)
+    arguments = argument_types(shapes, budget.check_time)
     try:
-        checked = type_query(text, argument_types(shapes), schema, budget, sees_schema=sees_schema)
+        checked = type_query(text, arguments, schema, budget, sees_schema=sees_schema)
     except QueryError as error:  # It has no `abort` value, so it is the same in every format.
         return error_response(error, summary(error, source), prepared.format, schema.version)
     rendered = (render_diagnostic(warning, source, "warning") for warning in checked.warnings)

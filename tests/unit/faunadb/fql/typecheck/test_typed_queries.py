@@ -8,7 +8,7 @@ import yaml
 
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.typecheck import work
-from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes
+from faunadb.fql.typecheck.arguments import ArgumentTypes, argument_shapes, argument_types
 from faunadb.fql.typecheck.checker import type_query
 from faunadb.fql.wire.request_body import DecodedQuery
 from support.fql.engine_store import EngineStore
@@ -55,6 +55,15 @@ def test_function_that_validates_its_argument_gets_to_reject_it(
 ) -> None:
     text = f"let twice = n => {{ if ({test}) abort('no'); n * 2 }}; twice(null)"
     assert "abort" == checked(store, text)["data"]["code"]
+
+
+def test_time_limit_interrupts_the_typing_of_many_different_arguments() -> None:
+    checks: list[None] = []
+    shapes = argument_shapes([[{f"key{n}": n} for n in range(500)]], {})
+
+    argument_types(shapes, lambda: checks.append(None))
+
+    assert len(checks) > 500
 
 
 def test_storing_an_id_suggests_a_reference_or_a_string(store: EngineStore) -> None:

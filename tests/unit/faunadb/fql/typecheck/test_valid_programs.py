@@ -1,5 +1,6 @@
 """The type checker accepts valid code: generated programs, and the code in the manual."""
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +10,9 @@ import pytest
 
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from support.fql.engine_store import EngineStore
+from faunadb.node.query import program_cache
+from faunadb.node.requests import Query
+from support.fql.engine_store import EngineStore, caller_of
 from support.fql.typed_library import ADMIN, library
 
 ROOT = Path(__file__).parents[5]
@@ -172,6 +175,36 @@ def test_code_in_the_manual_the_examples_and_the_demo_passes() -> None:
         store.data("Database.create({ name: 'checked', typechecked: true })")
         valid += sum(run_in_both(store, *code) for path in paths for code in snippets(path))
     assert valid > 50
+
+
+LITERALS = [
+    *("0", "1", "2.0", "2.5", "1e-5", "1e+5", "3000000000", "0x1F", "1_0", "987654321", "null"),
+    *('"title"', "'pages'", '"paper"', '"no"', '"it\'s"', '"#{1}"', '"a\\"b"', '"// 1"', '""'),
+]
+FORMS = [
+    *("$", "[$, $]", "{ $: 1 }.title", "Book.byId(1)![$]", "[1, 'a'][$] * 2", "$ * $"),
+    *("let x: $ = $; 1", "let x: Int = $; 1", "let k = $; { title: 1 }[k].length", "x => $"),
+    *("Book.byId(1)!.update({ $: $ }).id", "Book.byId(1)!.update({ format: { kind: $ } }).id"),
+    *("total($, $)", "Book.byTag($).count()", "if ($ == $) 1 /* ' */ else $.length /* ' */"),
+]
+
+
+def test_masking_of_literals_changes_no_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    rng = Random(0)
+    texts = [re.sub(r"\$", lambda _: rng.choice(LITERALS), form) for form in FORMS * 40]
+    texts += [expression(rng, kind, 2, {}) for kind in [*GRAMMAR] * 10]
+
+    def outcomes() -> list[tuple[str, str]]:
+        store, caller = library(), caller_of(ADMIN)
+        bodies = (json.dumps({"query": text}).encode() for text in texts)
+        queries = (Query(body, caller=caller, typecheck=True) for body in bodies)
+        responses = (store.respond(query, commit=False) for query in queries)
+        return [(response.static_type, response.summary) for response in responses]
+
+    masked = outcomes()
+    monkeypatch.setattr(program_cache, "mask_literals", lambda text: text)
+
+    assert dict(zip(texts, outcomes(), strict=True)) == dict(zip(texts, masked, strict=True))
 
 
 def test_examples_of_the_reference_page_are_rejected() -> None:

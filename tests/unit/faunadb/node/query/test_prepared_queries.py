@@ -260,6 +260,16 @@ def test_query_is_checked_once_for_all_values_of_the_same_types(database: Databa
     assert LookupCounts(hits=4, misses=1) == programs.verdict_lookups == programs.program_lookups
 
 
+def test_query_is_checked_once_for_all_literals_of_the_same_types(database: Database) -> None:
+    programs = database._engine.programs = ProgramCache(reraise)
+
+    for n in range(1, 6):
+        text = f"P.create({{ url: 'https://{n}', tags: [\"{'t' * n}\"], n: -{n**9}, x: {n}.25 }})"
+        assert "P" == verdict(database, text)
+
+    assert LookupCounts(hits=4, misses=1) == programs.verdict_lookups
+
+
 def test_verdict_depends_on_types_of_values(database: Database) -> None:
     values = [{"a": "text"}, {"a": True}, {"b": "text"}, {"a": "text"}]
 
@@ -282,7 +292,7 @@ def test_verdicts_and_programs_are_not_shared_between_databases(database: Databa
     programs = database._engine.programs = ProgramCache(reraise)
 
     for name in ("child", "other"):
-        verdict(database, "1", caller=Caller("admin", (name,)))
+        verdict(database, "true", caller=Caller("admin", (name,)))
 
     assert LookupCounts(hits=0, misses=2) == programs.verdict_lookups == programs.program_lookups
 
