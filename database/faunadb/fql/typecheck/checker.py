@@ -46,9 +46,10 @@ def type_query(
     version, so a cache must have exactly these in its key. `sees_schema` is false for a caller that
     may not read definitions. Raises `OverBudget`, which must not be cached.
     """
-    types = SchemaTypes(schema, _work(budget or Budget()), is_opaque=not sees_schema)
-    types.work.on_parse(text)  # Compiling the query may have used up the time on the event loop.
+    if budget is not None and budget.check_time is not None:
+        budget.check_time()  # Compiling the query may have used up the time on the event loop.
     tree = _parsed_query(schema.scope, text, len(arguments.placeholders))
+    types = SchemaTypes(schema, _work(budget or Budget()), is_opaque=not sees_schema)
     found, reporter = _infer(tree, arguments, types)
     errors = reporter.errors
     if arguments != ArgumentTypes() and any(error.is_conditional for error in errors):

@@ -17,7 +17,7 @@ class WorkExceeded(Exception):
 class Work:
     """Counts units of work.
 
-    `on_work` regularly receives the units since its last call, and `on_parse` receives each
+    `on_work` regularly receives the units since its last call, and `on_parse` receives each stored
     text before it is parsed. Both may raise `OverBudget` to move the check off the event loop.
     """
 
