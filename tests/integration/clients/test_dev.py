@@ -50,6 +50,20 @@ def test_demo_loads_once_and_its_examples_work(tmp_path: Path) -> None:
         assert "not loaded" in load_demo(server.endpoint, f"{SECRET}:own:admin")
 
 
+def test_misspelled_field_is_an_error_unless_type_checking_is_turned_off(tmp_path: Path) -> None:
+    """The long query runs in a worker, which must have the member's setting."""
+    typo = "Book.where(.prise != 9).count()"
+    long = f"Set.sequence(0, 100000).fold(0, (a, b) => a + b); {typo}"
+    with (
+        dev_server(tmp_path, "--demo") as server,
+        pytest.raises(AssertionError, match="Did you mean `price`"),
+    ):
+        server.query(typo)
+
+    with dev_server(tmp_path, "--no-typecheck") as server:
+        assert [24, 24] == [server.query(typo), server.query(long)]
+
+
 @pytest.mark.extended
 def test_killed_leader_is_restarted_and_catches_up(tmp_path: Path) -> None:
     with dev_server(tmp_path, "--members", "3", "--demo") as server:
