@@ -100,10 +100,7 @@ def run(connection: Connection, options: dict[str, Any]) -> NoReturn:
         raise click.UsageError("--schema and --no-schema are mutually exclusive")
     chosen = {each.name: options[each.name] for each in fields(Choices)}
     others = {name: value for name, value in options.items() if name not in chosen}
-    choices = Choices(**chosen)
-    sys.exit(
-        run_import(connection, Options(**others, collection=choices.collection, choices=choices))
-    )
+    sys.exit(run_import(connection, Options(**others, choices=Choices(**chosen))))
 
 
 @click.command("import")

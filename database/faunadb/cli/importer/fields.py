@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from faunadb.cli.importer.columns import NUMBER
+from faunadb.cli.importer.sources.columns import NUMBER
 from faunadb.fql.importing.conversions import value_text
 from faunadb.fql.importing.messages import CollectionShape
 from faunadb.fql.importing.notations import MISSING, TimeReader

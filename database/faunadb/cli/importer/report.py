@@ -18,8 +18,8 @@ import click
 
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
-from faunadb.cli.importer.source import DataFile
-from faunadb.cli.importer.splitting import Line
+from faunadb.cli.importer.sources.contents import DataFile
+from faunadb.cli.importer.sources.splitting import Line
 from faunadb.fql.importing.messages import EXAMPLES_MAX, BatchResult, Note, NoteKind
 
 REJECTS_SHOWN_MAX = 20

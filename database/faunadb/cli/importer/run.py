@@ -18,16 +18,22 @@ import msgspec
 
 from faunadb.cli.cluster_client import RequestRefused
 from faunadb.cli.connection import Connection
-from faunadb.cli.importer.archives import unpacked
 from faunadb.cli.importer.choices import Choices
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
-from faunadb.cli.importer.files import list_files
-from faunadb.cli.importer.formats import RecordReader
 from faunadb.cli.importer.report import Progress, Report
-from faunadb.cli.importer.source import DataFile, Source, read_export, read_plain, read_schema
-from faunadb.cli.importer.splitting import Line
+from faunadb.cli.importer.sources.archives import unpacked
+from faunadb.cli.importer.sources.contents import (
+    DataFile,
+    Source,
+    read_export,
+    read_plain,
+    read_schema,
+)
+from faunadb.cli.importer.sources.files import list_files
+from faunadb.cli.importer.sources.formats import RecordReader
+from faunadb.cli.importer.sources.splitting import Line
 from faunadb.cli.importer.target import Target
 from faunadb.fql.importing.messages import (
     CREDENTIALS,
@@ -53,7 +59,6 @@ class Options:
     """The options of the command, which `command.py` describes."""
 
     source: str
-    collection: str
     choices: Choices
     schema: str
     no_schema: bool
@@ -113,8 +118,8 @@ def _read_source(options: Options, resources: ExitStack) -> Source:
     with_schema = not (options.no_schema or options.schema)
     if not with_schema:
         files = [file for file in files if not file.name.endswith(".fsl")]
-    if options.collection:
-        source = read_plain(files, options.collection, choices.times(), choices.missing)
+    if choices.collection:
+        source = read_plain(files, choices.collection, choices.times(), choices.missing)
     else:
         source = read_export(files, with_schema=with_schema)
     if options.schema:

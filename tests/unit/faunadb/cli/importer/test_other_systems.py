@@ -8,7 +8,8 @@ import zipfile
 import httpx
 import pytest
 
-from faunadb.cli.importer import archives, run
+from faunadb.cli.importer import run
+from faunadb.cli.importer.sources import archives
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from support.importing import BCRYPT_HASH, PASSWORD, TS, tagged
 

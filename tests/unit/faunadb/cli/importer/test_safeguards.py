@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from faunadb.cli.importer import files
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
+from faunadb.cli.importer.sources import files
 from faunadb.fql.importing.messages import BatchImport, CollectionShape
 from support.importing import BCRYPT_HASH, PASSWORD, ref, tagged, write_export
 

@@ -8,8 +8,8 @@ from unittest.mock import patch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.cli.importer import splitting
-from faunadb.cli.importer.splitting import split_records
+from faunadb.cli.importer.sources import splitting
+from faunadb.cli.importer.sources.splitting import split_records
 
 TEXT = st.text('[]{},"\\\n aé', max_size=6)
 VALUES = st.recursive(

@@ -17,7 +17,7 @@ from functools import partial
 from typing import IO
 
 from faunadb.cli.importer.errors import ImportFailed
-from faunadb.cli.importer.files import DAMAGE, LOCAL_READ_BYTES, SourceFile, is_skipped_path
+from faunadb.cli.importer.sources.files import DAMAGE, LOCAL_READ_BYTES, SourceFile, is_skipped_path
 
 MEMBERS_MAX = 100_000
 RATIO_MAX = 200  # of the unpacked size to the archive's size

@@ -15,12 +15,8 @@ from typing import Any, BinaryIO, cast
 from faunadb.backup.object_store import CloudObjectStore, InvalidStoreConfig, parse_store_url
 from faunadb.cli.importer.errors import ImportFailed
 
-DAMAGE = (
-    EOFError,
-    gzip.BadGzipFile,
-    zlib.error,
-    UnicodeError,
-)  # what reading corrupt content raises
+# The errors that reading corrupt content raises.
+DAMAGE = (EOFError, gzip.BadGzipFile, zlib.error, UnicodeError)
 LOCAL_READ_BYTES = 64 * 1024
 STORE_READ_BYTES = 4 * 1024 * 1024
 _GZIP_MAGIC, _BYTE_ORDER_MARK = b"\x1f\x8b", b"\xef\xbb\xbf"

@@ -9,9 +9,9 @@ from typing import Any, BinaryIO, Literal
 
 import msgspec
 
-from faunadb.cli.importer.files import DAMAGE, SourceFile
-from faunadb.cli.importer.foreign import from_mongodb, from_v4, v4_collection
-from faunadb.cli.importer.splitting import Line, split_records
+from faunadb.cli.importer.sources.files import DAMAGE, SourceFile
+from faunadb.cli.importer.sources.foreign import from_mongodb, from_v4, v4_collection
+from faunadb.cli.importer.sources.splitting import Line, split_records
 from faunadb.fql.importing.messages import InvalidRecord
 from faunadb.fql.importing.records import exported_collection
 

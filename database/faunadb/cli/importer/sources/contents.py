@@ -15,12 +15,12 @@ from typing import Any
 
 import msgspec
 
-from faunadb.cli.importer.columns import guess_columns, is_western_text
 from faunadb.cli.importer.errors import ImportFailed
-from faunadb.cli.importer.files import DAMAGE, SourceFile
-from faunadb.cli.importer.foreign import collection_name
-from faunadb.cli.importer.formats import Format, describe, detect, unsupported_format
-from faunadb.cli.importer.splitting import split_records
+from faunadb.cli.importer.sources.columns import guess_columns, is_western_text
+from faunadb.cli.importer.sources.files import DAMAGE, SourceFile
+from faunadb.cli.importer.sources.foreign import collection_name
+from faunadb.cli.importer.sources.formats import Format, describe, detect, unsupported_format
+from faunadb.cli.importer.sources.splitting import split_records
 from faunadb.fql.importing.messages import CREDENTIALS, ColumnType, Origin
 from faunadb.fql.importing.notations import TimeReader
 from faunadb.fql.runtime.names import is_legacy_name

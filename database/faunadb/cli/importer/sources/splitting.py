@@ -14,7 +14,7 @@ from typing import BinaryIO, NamedTuple
 import msgspec
 
 from faunadb.cli.importer.errors import ImportFailed
-from faunadb.cli.importer.files import DAMAGE
+from faunadb.cli.importer.sources.files import DAMAGE
 
 RECORD_BYTES_MAX = 64 * 1024 * 1024  # The rest of a file is not read after a longer record.
 CHUNK_BYTES = 256 * 1024

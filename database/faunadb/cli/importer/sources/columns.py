@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import msgspec
 
-from faunadb.cli.importer.files import DAMAGE, SourceFile
-from faunadb.cli.importer.splitting import RECORD_BYTES_MAX, Line
+from faunadb.cli.importer.sources.files import DAMAGE, SourceFile
+from faunadb.cli.importer.sources.splitting import RECORD_BYTES_MAX, Line
 from faunadb.fql.importing.messages import ColumnType
 from faunadb.fql.importing.notations import BOOLEAN_PAIRS, MISSING, TimeReader
 from faunadb.model.values import Date

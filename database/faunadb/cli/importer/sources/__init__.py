@@ -1,0 +1,1 @@
+"""The reading of a source: listing and unpacking its files, and splitting them into records."""
