@@ -18,8 +18,9 @@ from faunadb.cli.importer.command import import_options, run
 def import_(kubectl: Kubectl, /, name: str, database: tuple[str, ...], **options: Any) -> None:
     """Load a Fauna or MongoDB export, or plain CSV or JSON files, into cluster NAME.
 
-    SOURCE is a folder, a file or an object store URL, and is read from this machine. The format is
-    detected. If the import is interrupted, run the same command again to resume it.
+    SOURCE is a folder, a file, a zip or tar archive, or an object store URL, and is read from this
+    machine. The format is detected. If the import is interrupted, run the same command again to
+    resume it.
 
     The exit status is 0 if everything was imported, 3 if records were rejected or are missing, and
     1 if the import did not finish.

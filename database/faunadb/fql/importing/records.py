@@ -106,7 +106,7 @@ class RecordDecoder:
         try:
             times = TimeReader(batch.time_zone, batch.time_format)
         except ValueError as error:
-            message = f"On the server, {error}. Install the Python package tzdata there."
+            message = f"On the server, {error}. Pass an older name of the same zone."
             raise QueryError("invalid_request", message) from None
         self.values = ValueDecoder(collections, find_definition, times)
         self._conversions = Conversions(batch, self.values)
