@@ -237,7 +237,10 @@ def test_import_guide(tmp_path: Path) -> None:
     assert "Imported 2 documents and 1 schema item" in output
     assert '{"data":true' in output
     assert '{"name":"saw","price":19.5,"zip":"01234"}' in output
-    assert '"movie":{"title":"Metropolis","year":1927}' in output
+    assert "pass --type 'comments.movie=Ref<movies>'" in output
+    assert '"year": 1927' in output
+    assert "Metropolis: Grand" in output
+    assert "Grand, says Ada" in output
 
 
 def test_export_guide(tmp_path: Path) -> None:

@@ -1,20 +1,25 @@
 """The types that the fields of an import have, and warnings about data that queries would miss."""
 
+import json
+import math
 import re
+from array import array
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from faunadb.cli.importer.sources.columns import NUMBER
-from faunadb.fql.importing.conversions import value_text
+from faunadb.fql.importing.conversions import id_of_key, value_text
 from faunadb.fql.importing.messages import CollectionShape
 from faunadb.fql.importing.notations import MISSING, TimeReader
 from faunadb.fql.runtime.documents import RESERVED_FIELDS
 from faunadb.model.values import Date, Ref, Time, Uuid
 
 FIELDS_MAX = 2000  # per collection
-NESTED_FIELDS_MAX = 30  # per object, whose keys may be data
+NESTED_FIELDS_MAX = 100  # per object, whose keys may be data
+LISTED_FIELDS_MAX = 30  # per nested object
+TARGETS_MAX = 100  # per field
 DEPTH_MAX = 8
 SAMPLE_CHARACTERS_MAX = 40
 STRINGS_EXAMINED_MAX = 1000  # per field
@@ -37,12 +42,14 @@ _WRAPPER = re.compile(
 )
 _LOOKS = {
     "ObjectIds": re.compile("[0-9a-f]{24}"),
+    "output of the MongoDB shell": re.compile(r"ObjectId\(.*\)"),
     "numbers": NUMBER,
     "formatted numbers": re.compile(r"-?[$€£]?(0|[1-9][0-9]*)([.,][0-9]+)* ?[%€]?"),
     "local dates": re.compile(r"\d\d?[./-]\d\d?[./-](\d\d){1,2}([ T].*)?"),
 }
 _ADVICE = {
-    "ObjectIds": "To store references, pass --type '{0}=Ref<COLLECTION>'.",
+    "ObjectIds": "To store references, pass --type '{0}=Ref<{1}>'.",
+    "output of the MongoDB shell": "Run mongoexport without --type=csv to keep the types.",
     "numbers": "To convert them, pass --type '{0}=Number'.",
     "formatted numbers": "Remove units and thousands separators, and use a decimal point.",
     "local dates": "To convert them, pass their --time-format, such as '%d/%m/%Y', and --type "
@@ -52,6 +59,8 @@ _ADVICE = {
 }
 _TIMES = TimeReader()
 
+Owner = Callable[[set[int]], str | None]  # Returns the collection that has most of these IDs.
+
 
 @dataclass
 class _Field:
@@ -59,24 +68,29 @@ class _Field:
     samples: dict[str, str] = field(default_factory=dict)  # by type, and by look
     looks: Counter[str] = field(default_factory=Counter)  # what its first strings resemble
     members: dict[str, "_Field"] = field(default_factory=dict)  # "[]" stands for the elements
+    targets: set[tuple[str, int]] = field(default_factory=set)  # of its first references
+    keys: set[int] = field(default_factory=set)  # the IDs that its first ObjectIds would have
     wrapper: str = ""
     has_more_members: bool = False
 
 
 class FieldSurvey:
-    """A summary of the documents of one collection, in bounded memory."""
+    """A summary of the documents of one collection. Only `ids` grows with their number."""
 
     def __init__(self, collection: str) -> None:
         self._collection, self._root, self._fields_count = collection, _Field(), 0
         self._names: dict[int, str] = {}
         self.chosen: set[str] = set()  # the paths that `--type` or the schema gives a type
         self.documents_count = 0
+        self.ids = array("q")
 
     def use_schema(self, collections: Mapping[str, CollectionShape]) -> None:
         self._names = {shape.id: name for name, shape in collections.items()}
         self.chosen |= {f".{name}" for name in collections[self._collection].fields}
 
-    def add(self, fields: Mapping[str, Any]) -> None:
+    def add(self, doc_id: int | None, fields: Mapping[str, Any]) -> None:
+        if doc_id is not None:
+            self.ids.append(doc_id)
         self.documents_count += 1
         for name, value in fields.items():
             self._add(self._root, name, value, 0)
@@ -94,7 +108,9 @@ class FieldSurvey:
         self._count(found, value, depth)
 
     def _count(self, found: _Field, value: Any, depth: int) -> None:
-        kind = _TYPES.get(type(value)) or self._reference_type(value)
+        kind = _TYPES.get(type(value)) or self._reference(found, value)
+        if type(value) is float and math.isnan(value):
+            kind = "NaN"
         found.types[kind] += 1
         if kind == "Object":
             if 0 < len(value) <= 2 and all(map(_WRAPPER.fullmatch, value)):
@@ -109,17 +125,31 @@ class FieldSurvey:
         if kind == "String" and found.types[kind] <= STRINGS_EXAMINED_MAX and value:
             found.looks[look := _look(value)] += 1
             found.samples.setdefault(look, _sample(value))
+            if look == "ObjectIds" and len(found.keys) < TARGETS_MAX:
+                found.keys.add(id_of_key(value))
 
-    def _reference_type(self, value: Any) -> str:
-        name = self._names.get(value.coll) if isinstance(value, Ref) else None
-        return "Ref" if name is None else f"Ref<{name}>"
+    def _reference(self, found: _Field, value: Any) -> str:
+        """Remember the target of a reference, and return its type."""
+        if not isinstance(value, Ref) or (name := self._names.get(value.coll)) is None:
+            return "Ref"
+        if len(found.targets) < TARGETS_MAX:
+            found.targets.add((name, value.id))
+        return f"Ref<{name}>"
 
-    def _fields(self, parent: _Field, prefix: str = "") -> Iterator[tuple[str, _Field]]:
+    def _fields(
+        self, parent: _Field, prefix: str = "", members_max: int = NESTED_FIELDS_MAX
+    ) -> Iterator[tuple[str, _Field]]:
         for name, found in parent.members.items():
             path = prefix + (name if name == "[]" else f".{name}")
             yield path, found
-            if not found.has_more_members:
-                yield from self._fields(found, path)
+            if not found.has_more_members and len(found.members) <= members_max:
+                yield from self._fields(found, path, members_max)
+
+    def references(self) -> Iterator[tuple[str, str, set[int]]]:
+        """Yield each field with references, their collection, and the IDs of the first ones."""
+        for path, found in self._fields(self._root):
+            for name in sorted({name for name, _ in found.targets}):
+                yield self._collection + path, name, {n for to, n in found.targets if to == name}
 
     def has_path(self, path: str) -> bool:
         """Return False if no document had a value at a path such as `a.b`."""
@@ -131,16 +161,18 @@ class FieldSurvey:
 
     def rows(self) -> Iterator[list[str]]:
         """Yield the path, the type, the number of values and a sample for each field and type."""
-        for path, found in self._fields(self._root):
+        for path, found in self._fields(self._root, members_max=LISTED_FIELDS_MAX):
+            is_cut = found.has_more_members or len(found.members) > LISTED_FIELDS_MAX
             for kind, count in found.types.most_common():
-                default = "(too many fields to list)" if found.has_more_members else ""
+                default = "(too many fields to list)" if is_cut else ""
                 yield [path, kind, f"{count:,}", found.samples.get(kind, default)]
         if self._root.has_more_members:
             yield ["...", "", "", "(too many fields to list)"]
 
-    def warnings(self) -> Iterator[str]:
+    def warnings(self, owner: Owner) -> Iterator[str]:
         members = self._root.members
-        if self.documents_count == 1 and any(
+        is_single = self.documents_count == 1 and "_id" not in members
+        if is_single and any(
             "Object" in each.members.get("[]", _Field()).types or each.has_more_members
             for each in members.values()
         ):
@@ -148,15 +180,25 @@ class FieldSurvey:
                 f"{self._collection} has one document, which contains a list of records. If each "
                 "should be a document, extract them first, as in `jq -c '.FIELD[]'`."
             )
+        if number := next(filter(NUMBER.fullmatch, members), None):
+            yield (
+                f"{self._collection} has a field with the name {number}. If the first row of a CSV "
+                "file is data, add a row that names the columns."
+            )
         for name in sorted(members.keys() & {*RESERVED_FIELDS, "ttl"}):
             yield (
                 f"{self._collection}.{name} has a reserved name, so queries must read it as "
                 f".data.{name}."
             )
         for path, found in self._fields(self._root):
-            yield from self._field_warnings(path, found)
+            yield from self._field_warnings(path, found, owner)
+        for name in (name for name in members if "." in name and not NUMBER.fullmatch(name)):
+            yield (
+                f"{self._collection} has a field whose name contains a dot. It is not nested, so "
+                f"queries must read it as .[{json.dumps(name)}]."
+            )
 
-    def _field_warnings(self, path: str, found: _Field) -> Iterator[str]:
+    def _field_warnings(self, path: str, found: _Field, owner: Owner) -> Iterator[str]:
         name, option = self._collection + path, self._collection + path.replace("[]", "")
         if found.wrapper:
             yield (
@@ -165,26 +207,37 @@ class FieldSurvey:
             )
         if path.replace("[]", "") in self.chosen:
             return
-        if len({kind.partition("<")[0] for kind in found.types}) > 1:
+        if count := found.types.get("NaN"):
+            yield (
+                f"{name} holds {count:,} NaN, and a sum that includes one is NaN too. To store "
+                f"them as missing values, pass --type '{option}=TYPE'."
+            )
+        if len({kind.partition("<")[0] for kind in found.types} - {"NaN"}) > 1:
             kinds = ", ".join(f"{count:,} {kind}" for kind, count in found.types.most_common())
             yield (
                 f"{name} has mixed types ({kinds}), and a comparison finds only one of them. To "
                 f"convert them, pass --type '{option}=TYPE'."
             )
-            return
+        else:
+            yield from self._string_warnings(path, found, owner)
+
+    def _string_warnings(self, path: str, found: _Field, owner: Owner) -> Iterator[str]:
+        name, option = self._collection + path, self._collection + path.replace("[]", "")
         looks = found.looks.copy()
         missing_count = looks.pop("missing", 0)
         if "formatted numbers" in looks:
             looks["formatted numbers"] += looks.pop("numbers", 0)
         look, count = max(looks.items(), key=lambda item: item[1], default=("text", 0))
-        is_key = path.endswith("._id") or (look == "numbers" and "code" in looks)
+        is_key = (path.endswith("._id") and look in ("ObjectIds", "numbers")) or (
+            look == "numbers" and "code" in looks
+        )
         if _WRAPPER.fullmatch(path.rpartition(".")[2]) and path.count(".") > 1:
             return  # The wrapper has its own warning.
         if look in _ADVICE and count >= 0.8 * looks.total() and not is_key:
             other = f", and others such as {found.samples['text']}" if "text" in looks else ""
             yield (
                 f"{name} holds strings that look like {look}, such as {found.samples[look]}"
-                f"{other}. {_ADVICE[look].format(option)}"
+                f"{other}. {_ADVICE[look].format(option, owner(found.keys) or 'COLLECTION')}"
             )
         elif missing_count:
             yield (

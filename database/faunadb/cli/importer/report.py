@@ -46,6 +46,8 @@ _NOTES = {
     NoteKind.KEPT_OBJECT: "{count} in {subject} kept as an object, although it resembles a "
     "reference, because its collection is unknown",
     NoteKind.INEXACT_NUMBER: "{count} in {subject} above 2^53, which JavaScript may have rounded",
+    NoteKind.ROUNDED_NUMBER: "{count} in {subject} rounded to the 15 to 17 digits of a Double. To "
+    "keep every digit, quote the numbers in a JSON file, or set the type of a CSV column to String",
     NoteKind.NOT_METADATA: "{count} with a value that cannot be the document's {subject}, stored "
     "as data.{subject}",
     NoteKind.MISSING_VALUE: "{count} in {subject} read as a missing value",
@@ -149,11 +151,16 @@ class Report:
         """Yield the lines of the summary."""
         yield from self._table()
         yield from self._fields()
+        warnings = [*self.warnings]
         for (collection, kind, subject), found in sorted(self._notes.items()):
             text = _NOTES[kind].format(count=f"{found.count:,}", subject=subject)
             more = ", ..." if found.count > len(found.places) else ""
             place = f" ({_places_text(found.places)}{more})" if found.places else ""
-            yield _printable(f"Note: {collection}{': ' if collection else ''}{text}{place}")
+            text = f"{collection}{': ' if collection else ''}{text}{place}"
+            if kind == NoteKind.ROUNDED_NUMBER:
+                warnings.append(text)
+            else:
+                yield _printable(f"Note: {text}")
         if any(kind is NoteKind.SCHEMA_PROBLEM for _, kind, _ in self._notes):
             yield (
                 "Note: The faulty schema items fail only when they run. Type checking rejects "
@@ -163,9 +170,6 @@ class Report:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
         if not self.rejected_count and self._rejects_path.is_file():
             yield f"Note: Nothing was rejected. {self._rejects_path} is from an earlier import."
-        warnings = [*self.warnings]
-        for _, survey in sorted(self.surveys.items()):
-            warnings += survey.warnings()
         for warning in warnings:
             yield _printable(f"Warning: {warning}")
         for problem in self.problems:

@@ -22,6 +22,7 @@ from faunadb.cli.importer.choices import Choices
 from faunadb.cli.importer.dry_run import check_batch
 from faunadb.cli.importer.errors import ImportFailed
 from faunadb.cli.importer.fields import FieldSurvey
+from faunadb.cli.importer.references import field_warnings
 from faunadb.cli.importer.report import Progress, Report
 from faunadb.cli.importer.sources.archives import unpacked
 from faunadb.cli.importer.sources.contents import (
@@ -101,6 +102,7 @@ def run_import(connection: Connection, options: Options) -> int:
             )
         loader.load()
         report.problems += options.choices.unused_types(report.surveys)
+        report.warnings += field_warnings(report.surveys, target)
         _verify(None if options.dry_run else target, source, report)
     for line in report.summary():
         click.echo(line)
@@ -214,7 +216,8 @@ class _Loader:
         for line in batch.lines[: None if is_complete or not batch.first else SURVEYED_PER_BATCH]:
             if id(line) not in rejected:
                 with suppress(InvalidRecord):
-                    survey.add(decoder.decode(line.text).fields)
+                    record = decoder.decode(line.text)
+                    survey.add(record.id, record.fields)
 
     def _header(self, data: DataFile, first: int) -> BatchImport:
         """Return the header of the batch that follows the `first` records of a file."""
@@ -308,9 +311,13 @@ def _batches(files: Sequence[DataFile], warnings: list[str]) -> Iterator[_Batch]
 def _lines(data: DataFile, warnings: list[str]) -> Iterator[tuple[Line, Callable[[], int]]]:
     """Yield each record, with a function that returns how much of the file has been read."""
     reader = RecordReader(data.file, data.format, data.collection)
+    is_empty = True
     with data.file.open() as (content, offset):
         for line in reader.records(content):
+            is_empty = False
             yield line, offset
+    if is_empty and data.origin != "snapshot":  # `mongoexport` accepts a misspelled collection.
+        warnings.append(f"{data.file.name} has no records. Check the command that wrote it.")
     if reader.has_next_page:
         warnings.append(
             f"The last page in {data.file.name} has an `after` cursor, so {data.collection} has "

@@ -29,6 +29,9 @@ _SET_IF_UNSET = """let database = Database.byName(name)!
 let setting = database.typechecked ?? database.update({ typechecked: wanted }).typechecked
 setting == wanted"""
 
+_COUNT_MISSING = """let coll: Any = if (Collection.byName(name).exists()) Collection(name) else null
+ids.where(id => coll == null || !coll.byId(id).exists()).length"""
+
 
 class Target(ClusterClient):
     """The database that is imported into."""
@@ -40,6 +43,12 @@ class Target(ClusterClient):
 
     def import_batch(self, batch: BatchImport, lines: Sequence[bytes]) -> BatchResult:
         return self.post_json(PATH, b"\n".join([msgspec.json.encode(batch), *lines]), BatchResult)
+
+    def count_missing(self, collection: str, ids: set[int]) -> int:
+        """Return how many of `ids` have no document. The collection need not exist."""
+        arguments = {"name": collection, "ids": [*map(str, ids)]}
+        body = msgspec.json.encode({"query": _COUNT_MISSING, "arguments": arguments})
+        return int(self.post_json("/query/1", body, dict[str, Any])["data"])
 
     def count(self, collection: str) -> tuple[int, int]:
         """Return the number of documents, and the time of the last read in microseconds."""

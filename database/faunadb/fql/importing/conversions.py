@@ -1,15 +1,17 @@
 """Conversion of decoded fields to the types that the user has chosen with `--type`."""
 
+import hashlib
+import math
 from typing import Any
 
 import msgspec
 
-from faunadb.fql.importing.messages import BatchImport, InvalidRecord
-from faunadb.fql.importing.notations import MISSING, id_of_key
+from faunadb.fql.importing.messages import BatchImport, InvalidRecord, NoteKind
+from faunadb.fql.importing.notations import MISSING
 from faunadb.fql.importing.values import Expected, ValueDecoder
 from faunadb.model.field_types import Scalar, admits
 from faunadb.model.times import format_date, format_time
-from faunadb.model.values import Date, Ref, Time, Uuid, Value
+from faunadb.model.values import LONG_MAX, Date, Ref, Time, Uuid, Value
 
 SCALAR_TYPES = ("String", "Number", "Int", "Long", "Double", "Boolean", "Time", "Date")
 _EXPECTED = {name: Expected(Scalar(name)) for name in SCALAR_TYPES}
@@ -33,7 +35,23 @@ def value_text(value: Value) -> str:
             return value.text
         case Ref():
             return str(value.id)
+        case float() if not math.isfinite(value):
+            return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     return msgspec.json.encode(value, enc_hook=value_text).decode()
+
+
+def id_of_key(key: Value) -> int:
+    """Return the document ID for a MongoDB `_id`: a whole number itself, and otherwise a hash.
+
+    >>> id_of_key(17), id_of_key(17.0), id_of_key("17") == 17
+    (17, 17, False)
+    """
+    if type(key) is float and key.is_integer():
+        key = int(key)
+    if type(key) is int and 0 <= key <= LONG_MAX:
+        return key
+    text = msgspec.json.encode(key, enc_hook=value_text)
+    return int.from_bytes(hashlib.sha256(text).digest()[:8]) >> 1
 
 
 class Conversions:
@@ -62,14 +80,17 @@ class Conversions:
 
     def _converted(self, value: Value, path: str, type_name: str) -> Value:
         text = value_text(value)
-        if type_name == "String":
+        is_nan = type(value) is float and math.isnan(value)
+        if type_name == "String" and not is_nan:
             return text
         if type(value) is float and value.is_integer():
             text = str(int(value))
-        if type(value) is str and text.strip().lower() in MISSING:
+        if is_nan or (type(value) is str and text.strip().lower() in MISSING):
+            self._values.notes.append((NoteKind.MISSING_VALUE, path))
             return None
         if (coll := referenced_collection(type_name)) is not None:
-            doc_id = str(id_of_key(text)) if self._batch.has_hashed_ids else text
+            is_key = self._batch.has_hashed_ids and not isinstance(value, Ref)
+            doc_id = str(id_of_key(value)) if is_key else text
             return self._values.tagged({"@ref": {"id": doc_id, "coll": {"@mod": coll}}}, path)
         if type_name not in _EXPECTED:
             raise InvalidRecord(f"`{path}`: {type_name[:40]!r} is not a type for a conversion")

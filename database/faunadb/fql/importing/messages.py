@@ -82,6 +82,7 @@ class NoteKind(StrEnum):
     KEPT_STRING = "kept_string"
     KEPT_OBJECT = "kept_object"
     INEXACT_NUMBER = "inexact_number"
+    ROUNDED_NUMBER = "rounded_number"
     NOT_METADATA = "not_metadata"
     MISSING_VALUE = "missing_value"
 

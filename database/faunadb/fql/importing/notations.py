@@ -1,12 +1,12 @@
-"""The spellings of missing values, Booleans, times and keys in files from other systems."""
+"""The spellings of missing values, Booleans, times and numbers in files from other systems."""
 
-import hashlib
+import math
 import re
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 from faunadb.model.times import TIME_MAX, TIME_MIN, parse_date, parse_time
-from faunadb.model.values import LONG_MAX, Date, Time
+from faunadb.model.values import Date, Time
 
 # These are compared in lower case, and only where a cell cannot be a string.
 MISSING = frozenset({"", "na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n", *"-?."})
@@ -23,20 +23,26 @@ _YEAR_FIRST = re.compile(
 _MONTH_NAME = re.compile(r"(\w{3},? )?(\d\d?[ -])?[A-Z][A-Za-z]{2,8}[ -]\d", re.ASCII)
 _MONTH_NAME_FORMATS = (
     *("%b %d %Y", "%b %d, %Y", "%B %d, %Y", "%d %b %Y", "%d %B %Y", "%d-%b-%Y"),
-    *("%a, %d %b %Y %H:%M:%S %z", "%a, %d %b %Y %H:%M:%S GMT"),
+    *("%a %b %d %Y", "%a, %d %b %Y %H:%M:%S %z", "%a, %d %b %Y %H:%M:%S GMT"),
 )
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def id_of_key(key: str) -> int:
-    """Return the document ID for a MongoDB `_id`: the number that it spells, or else its hash.
+def is_rounded(text: str) -> bool:
+    """Return whether the nearest double differs from a number in one of the digits it has.
 
-    >>> id_of_key("17"), id_of_key("017") == id_of_key("17")
-    (17, False)
+    >>> is_rounded("0.10000000000000001"), is_rounded("12345678901234567.89")
+    (False, True)
     """
-    if re.fullmatch("0|[1-9][0-9]{0,18}", key) and int(key) <= LONG_MAX:
-        return int(key)
-    return int.from_bytes(hashlib.sha256(key.encode()).digest()[:8]) >> 1
+    if len(text) <= 15 or not math.isfinite(number := float(text)):
+        return False
+    digits = _digits(text)
+    nearest = f"{number:.{max(len(digits) - 1, 0)}e}"
+    return digits not in (_digits(nearest), _digits(repr(number)))
+
+
+def _digits(text: str) -> str:
+    return re.sub(r"\D", "", text.lower().partition("e")[0]).strip("0")
 
 
 class TimeReader:

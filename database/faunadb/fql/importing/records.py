@@ -33,6 +33,7 @@ from faunadb.fql.importing.values import (
     UNDECLARED,
     Expected,
     ValueDecoder,
+    decode_json,
     parse_id,
 )
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
@@ -40,8 +41,6 @@ from faunadb.model.field_types import ANY, ObjectOf, Scalar, admits
 from faunadb.model.schema import USER_COLLECTION_MIN
 from faunadb.model.times import parse_time
 from faunadb.model.values import LONG_MAX, LONG_MIN, Fields, Ref, Time
-
-_decode_json = msgspec.json.Decoder().decode
 
 
 class Record(msgspec.Struct, frozen=True, gc=False):
@@ -65,7 +64,7 @@ def exported_collection(json: object) -> str | None:
 def exported_id(line: bytes) -> int | None:
     """Return the ID of the document on a line, or None if that cannot be read."""
     try:
-        json = _unwrapped(_decode_json(line))
+        json = _unwrapped(decode_json(line))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
     return parse_id(json.get("id")) if type(json) is dict else None
@@ -121,7 +120,7 @@ class RecordDecoder:
         """Return the document on a line. Raises `InvalidRecord`."""
         self.values.notes.clear()
         try:
-            json = _decode_json(line)
+            json = decode_json(line)
             if type(json) is not dict:
                 raise InvalidRecord("the record is not a JSON object")
             origin = self._batch.origin

@@ -11,6 +11,7 @@ declared type decides. Where that leaves a choice, the decoder records a note.
 Note: null fields of objects are dropped, because they are never stored.
 """
 
+import math
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -19,7 +20,7 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.importing.messages import CollectionShape, InvalidRecord, NoteKind
-from faunadb.fql.importing.notations import BOOLEANS, TimeReader
+from faunadb.fql.importing.notations import BOOLEANS, TimeReader, is_rounded
 from faunadb.fql.runtime.documents import SYSTEM_BY_NAME
 from faunadb.fql.runtime.names import is_legacy_name
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS
@@ -53,6 +54,15 @@ _UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _DELETED = re.compile(r"(Collection\.)?Deleted_*")
 _INTEGERS = frozenset({"Int", "Long", "Number"})
 _DOUBLES = frozenset({"Double", "Float", "Number"})
+
+
+class _Rounded(float):
+    """A JSON number that has lost digits. `ValueDecoder` reports it and stores a plain double."""
+
+
+decode_json = msgspec.json.Decoder(
+    float_hook=lambda text: _Rounded(text) if is_rounded(text) else float(text)
+).decode
 
 
 def _decode_long(text: str) -> int:
@@ -167,7 +177,18 @@ class ValueDecoder:
         if kind is list:
             inner = f"{path[:_PATH_CHARACTERS_MAX]}[]"
             return [item if type(item) is str else self.tagged(item, inner) for item in json]
-        return _number(json)
+        return self._number(json, path)
+
+    def _number(self, json: Any, path: str, *, is_double: bool = False) -> Value:
+        """Return a JSON scalar as it is stored. An integer beyond 64 bits becomes a double."""
+        kind = type(json)
+        if kind is _Rounded or (kind is int and (is_double or not LONG_MIN <= json <= LONG_MAX)):
+            number = as_float(json)
+            if kind is _Rounded or not math.isfinite(number) or is_rounded(str(json)):
+                self.notes.append((NoteKind.ROUNDED_NUMBER, path))
+            return number
+        value: Value = json
+        return value
 
     def tagged_fields(self, json: dict[str, Any], path: str) -> dict[str, Value]:
         """Decode the fields of an object, which is modified."""
@@ -225,10 +246,10 @@ class ValueDecoder:
         if kind is int:
             scalars = expected.scalars
             if not (_DOUBLES.isdisjoint(scalars) or expected.is_any or _INTEGERS & scalars):
-                return as_float(json)
+                return self._number(json, path, is_double=True)
             if self.is_script and abs(json) > _EXACT_INTEGER_MAX:
                 self.notes.append((NoteKind.INEXACT_NUMBER, path))
-        return _number(json)
+        return self._number(json, path)
 
     def untagged_fields(
         self, json: dict[str, Any], members: Mapping[str, Expected], rest: Expected, path: str
@@ -359,12 +380,14 @@ class ValueDecoder:
         if not _INTEGERS.isdisjoint(scalars) and (number := _parsed("@long", bare)) is not None:
             return number
         if not _DOUBLES.isdisjoint(scalars) and (number := _parsed("@double", bare)) is not None:
+            if is_rounded(bare):
+                self.notes.append((NoteKind.ROUNDED_NUMBER, path))
             return number
         if "Boolean" in scalars and bare.lower() in BOOLEANS:
             return BOOLEANS[bare.lower()]
         if expected.arrays or expected.objects or expected.collections or expected.literals:
             with suppress(msgspec.DecodeError):
-                return self.untagged(msgspec.json.decode(text), expected, path)
+                return self.untagged(decode_json(text), expected, path)
         return self._string(text, expected, path)
 
 
@@ -385,11 +408,6 @@ def _parsed(tag: str, text: str) -> Value:
     except InvalidValue:
         return None
     return value
-
-
-def _number(json: Value) -> Value:
-    """Return a JSON scalar as it is stored. An integer beyond 64 bits becomes a double."""
-    return as_float(json) if type(json) is int and not LONG_MIN <= json <= LONG_MAX else json
 
 
 def _is_byte_array(json: dict[str, Any]) -> bool:

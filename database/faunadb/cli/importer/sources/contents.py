@@ -31,6 +31,7 @@ DESCRIBED_FILES_MAX = 3
 _JSON_SUFFIXES = frozenset({"json", "jsonl", "ndjson"})
 _CSV_SUFFIXES = frozenset({"csv", "tsv"})
 _MANIFEST = re.compile(r"manifest\.json|metadata_[0-9]+\.json")
+_DATA_NAME = re.compile(r"\.(jsonl?|ndjson|[ct]sv|zip|tar|tgz|parquet|xlsx?|sql)(\.|$)")
 _NUMBERED_FILE = re.compile(r".+_[0-9]{2}_[0-9]{6}(?=\.)")
 _FILE_NUMBER = re.compile(r"_[0-9]{2}_[0-9]{6}$")
 
@@ -93,7 +94,18 @@ def read_export(files: Sequence[SourceFile], *, with_schema: bool = True) -> Sou
     source.collections |= {data.collection for data in source.data}
     _check_manifests(source, manifests, with_schema=with_schema)
     source.problems += _unread_data_files(files, source.data)
+    if not has_folders:
+        _warn_about_unread(source, files)
     return source
+
+
+def _warn_about_unread(source: Source, files: Sequence[SourceFile]) -> None:
+    """Warn about each file that is named like data, but was not recognized."""
+    read = {data.file.name for data in source.data}
+    for file in files:
+        is_metadata = _MANIFEST.fullmatch(file.base_name) or _is_dump_metadata(file)
+        if _DATA_NAME.search(file.base_name.lower()) and not is_metadata and file.name not in read:
+            source.warnings.append(f"A file was not imported. {describe(file)}")
 
 
 def _nothing_found(files: Sequence[SourceFile], expected: str) -> ImportFailed:
@@ -156,6 +168,7 @@ def read_plain(
             source.data.append(_plain_file(file, collection, origin, found))
     if not source.data:
         raise _nothing_found(files, ".csv, .tsv, .json, .jsonl or .ndjson files")
+    _warn_about_unread(source, files)
     return source
 
 

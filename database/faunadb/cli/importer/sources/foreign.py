@@ -12,8 +12,10 @@ from uuid import UUID
 
 import msgspec
 
+from faunadb.fql.importing.conversions import id_of_key
 from faunadb.fql.importing.messages import CREDENTIALS, InvalidRecord
-from faunadb.fql.importing.notations import TimeReader, id_of_key
+from faunadb.fql.importing.notations import TimeReader
+from faunadb.fql.importing.values import ValueDecoder
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 
@@ -36,20 +38,14 @@ def collection_name(name: str) -> str:
 def from_mongodb(json: dict[str, Any], collection: str, default_key: str) -> dict[str, Any]:
     """Translate a document. `default_key` replaces a missing `_id`. Raises `InvalidRecord`."""
     fields = {name: _mongodb_value(value) for name, value in json.items()}
-    key = fields.get("_id")
+    key = json.get("_id")
     return _document(collection, _mongodb_id(default_key if key is None else key), fields)
 
 
 def _mongodb_id(key: Any) -> str:
-    """Return the document ID for a translated `_id`. Equal numbers are the same key."""
-    match key:
-        case {"@long": str(text)} | {"@uuid": str(text)} | {"@time": str(text)} | str(text):
-            return str(id_of_key(text))
-        case {"@double": str(text)}:
-            return _mongodb_id(float(text))
-        case float() if key.is_integer():
-            key = int(key)
-    return str(id_of_key(msgspec.json.encode(key).decode()))
+    """Return the document ID for an `_id` in any notation, as `--type` computes it."""
+    decoder = ValueDecoder({}, lambda _coll, _name: None, _TIMES)
+    return str(id_of_key(decoder.tagged(_mongodb_value(key), "._id")))
 
 
 def _mongodb_value(json: Any) -> Any:
@@ -73,9 +69,10 @@ def _mongodb_object(json: dict[str, Any]) -> Any:
 def _mongodb_wrapper(json: dict[str, Any]) -> Any:
     match json:
         case {"$ref": str(name), "$id": key, **others}:
-            reference = _reference(collection_name(name), _mongodb_id(_mongodb_value(key)))
+            reference = _reference(collection_name(name), _mongodb_id(key))
             others.pop("$db", None)
-            return _mongodb_object(others) | {"$ref": reference} if others else reference
+            fields = {name: _mongodb_value(value) for name, value in others.items()}
+            return _escaped(fields | {"$ref": reference}) if fields else reference
         case {"$binary": str(data), "$type": str(subtype)} if len(json) == 2:
             return _binary(data, subtype)
         case {"$regex": str(pattern), "$options": str(options)} if len(json) == 2:

@@ -9,13 +9,14 @@ from typing import Any, BinaryIO, Literal
 
 import msgspec
 
-from faunadb.cli.importer.sources.files import DAMAGE, SourceFile
+from faunadb.cli.importer.sources.files import DAMAGE, LOCAL_READ_BYTES, SourceFile
 from faunadb.cli.importer.sources.foreign import from_mongodb, from_v4, v4_collection
 from faunadb.cli.importer.sources.splitting import Line, split_records
 from faunadb.fql.importing.messages import InvalidRecord
 from faunadb.fql.importing.records import exported_collection
 
 SNIFFED_RECORDS_MAX = 100
+_OVERLAP_BYTES = 1024  # A tag can span two reads.
 _MONGODB_WRAPPER = re.compile(
     rb'\{\s*"\$(oid|date|number(Int|Long|Double|Decimal)|binary|uuid|timestamp|regularExpression)"'
     rb'\s*:|\{\s*"\$ref"\s*:\s*"[^"#/]*"\s*,\s*"\$id"'
@@ -81,16 +82,24 @@ def detect(file: SourceFile, *, has_collection: bool) -> Format:
         first = [*islice(split_records(content, file.suffix, has_pages=False), SNIFFED_RECORDS_MAX)]
     records = [json for json in map(_parsed, first) if json is not None]
     has_keys = records and all(type(json) is dict and "_id" in json for json in records)
-    if any(_MONGODB_WRAPPER.search(line.text) for line in first) or (
-        has_keys and not has_collection
-    ):
+    if has_keys or _contains(file, _MONGODB_WRAPPER):
         return Format("mongodb")
-    is_tagged = any(_FAUNA_TAG.search(line.text) for line in first)
+    is_tagged = _contains(file, _FAUNA_TAG)
     has_envelopes = bool(records) and all(
         _is_envelope(json) and (len(records) == 1 or not json.keys() <= {"data", "resource"})
         for json in records
     )
     return Format("tagged" if is_tagged else "rows", has_envelopes=has_envelopes)
+
+
+def _contains(file: SourceFile, pattern: re.Pattern[bytes]) -> bool:
+    """Search the whole file, because the first value that needs a tag can be in any record."""
+    text = b""
+    with suppress(*DAMAGE), file.open() as (content, _):
+        while part := content.read(LOCAL_READ_BYTES):
+            if pattern.search(text := text[-_OVERLAP_BYTES:] + part):
+                return True
+    return False
 
 
 def _v4_collections(file: SourceFile) -> tuple[str, ...]:

@@ -15,6 +15,12 @@ from support.importing import BCRYPT_HASH, PASSWORD, TS, tagged
 
 OID, OTHER_OID = "573a1390f29313caabcd4135", "573a1390f29313caabcd4136"
 UUID = "00112233-4455-6677-8899-aabbccddeeff"
+OTHER_KEYS = [
+    {"a": {"$numberInt": "1"}, "b": {"$oid": OID}},
+    {"$binary": {"base64": "AAE=", "subType": "00"}},
+    {"$date": 1500},
+    {"$numberDecimal": "1.50"},
+]
 NEW_YEAR = "Time('2020-01-01T00:00:00Z')"
 
 
@@ -73,7 +79,7 @@ def test_extended_json_becomes_native_values(importer, folder, is_array):
 
 @pytest.mark.parametrize(
     "key",
-    [{"$oid": OID}, "ada", "12", 12, -1, 3.0, {"$numberLong": "5"}, {"$uuid": UUID}],
+    [{"$oid": OID}, "ada", "12", 12, -1, 3.0, {"$numberLong": "5"}, {"$uuid": UUID}, *OTHER_KEYS],
     ids=str,
 )
 def test_dbref_and_converted_field_reach_the_document_with_any_key(importer, folder, key):
