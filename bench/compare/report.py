@@ -1,4 +1,4 @@
-"""Generator of the tables and charts in `docs/explanation/performance.md` from the result file.
+"""Generator of the tables and charts in the performance page and the README from the result file.
 
     make bench NAME=compare.report
 
@@ -18,6 +18,7 @@ from bench.compare import results
 from bench.compare.charts import bar_chart, number
 
 PAGE = results.ROOT / "docs" / "explanation" / "performance.md"
+README = results.ROOT / "README.md"
 CHARTS = "charts"  # the folder beside the page
 SECTION = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 NOT_MEASURED = "This has not been measured yet."
@@ -57,6 +58,15 @@ SERIES = {  # the system, and whether clients share connections
     "MongoDB, majority reads": ("mongodb-majority", False),
 }
 CHARTED = ("faunadb", "faunadb, HTTP/2", "baseline", "etcd", "PostgreSQL")
+RIVALS = ("MongoDB", "etcd", "PostgreSQL")
+SUMMARY = {  # the workload and the number of clients
+    "Durable writes, 1 client": ("create", 1),
+    "Durable writes, 64 clients": ("create", 64),
+    "Linearizable reads by ID, 64 clients": ("read", 64),
+    "Shop checkout transactions": ("checkout", None),
+    "Counting a collection": ("count", None),
+    "Filtering without an index": ("filtered-scan", None),
+}
 OURS = ("baseline", "faunadb")
 
 
@@ -91,6 +101,10 @@ def ratio(numerator: float | None, denominator: float | None) -> float | None:
     return numerator / denominator if numerator is not None and denominator else None
 
 
+def _word(factor: float) -> str:
+    return "faster" if factor >= 1 else "slower"
+
+
 def table(header: Sequence[str], rows: Iterable[Sequence[str | float | None]]) -> str:
     """Return a Markdown table without the columns that have no value."""
     body = list(rows)
@@ -113,6 +127,7 @@ class Report:
         self.charts: dict[str, str] = {}
         speed, cpu = "Operations per second (more is better)", "Server CPU time, µs"
         self.sections = {
+            "summary": self._summary(),
             "targets": self._targets(),
             "slower": self._slower(),
             "basic": self._compared("basic", speed, BASIC, "per_second"),
@@ -159,6 +174,19 @@ class Report:
     def _compared(self, name: str, title: str, cases: Sequence[Case], key: str) -> str:
         groups = {c.title: {s: self.value(c, s, key) for s in CHARTED} for c in cases}
         return self._chart(name, title, groups) + self._table(title.partition(" (")[0], cases, key)
+
+    def _summary(self) -> str:
+        """Return our throughput as a multiple of each other system's in the same run."""
+        rows = []
+        for title, (workload, clients) in SUMMARY.items():
+            cells = []
+            for other in RIVALS:
+                cases = (Case(part, workload, clients) for part in self._parts)
+                found = (self._ratio(case, "per_second", "faunadb", other) for case in cases)
+                factor = next(filter(None, found), None)
+                cells.append(factor and f"{max(factor, 1 / factor):.1f} times {_word(factor)}")
+            rows.append((title, *cells))
+        return table(("This database is", *(f"than {other}" for other in RIVALS)), rows)
 
     def _goals(self) -> Iterator[tuple[str, list[float | None], str, float]]:
         """Yield each target's name, its results for `OURS`, its direction and its bound."""
@@ -294,6 +322,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = parser.parse_args(arguments)
     report, folder = Report(results.read(options.results)), options.page.with_name(CHARTS)
     options.page.write_text(report.page(PAGE.read_text()))
+    if options.page == PAGE:
+        README.write_text(report.page(README.read_text()))
     for old in folder.glob("*.svg"):
         old.unlink()
     for name, chart in report.charts.items():

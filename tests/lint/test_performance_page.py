@@ -20,9 +20,11 @@ def test_page_and_charts_are_generated_from_the_result_file(report: ModuleType) 
     """If this fails, run `make bench NAME=compare.report`."""
     generated = report.Report(report.results.read(report.results.RESULTS))
     page, charts = report.PAGE.read_text(), report.PAGE.with_name(report.CHARTS).glob("*.svg")
+    readme = report.README.read_text()
 
     assert generated.page(page) == page
-    assert set(generated.sections) == {found[2] for found in report.SECTION.finditer(page)}
+    assert generated.page(readme) == readme
+    assert set(generated.sections) == {found[2] for found in report.SECTION.finditer(page + readme)}
     assert generated.charts == {path.name: path.read_text() for path in charts}
 
 
