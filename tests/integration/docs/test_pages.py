@@ -9,8 +9,10 @@ An HTML comment before each `sh` block controls how the block runs:
 - `<!-- first -->` runs it beforehand, outside the namespaces, because it needs the network.
 
 `<!-- stop N -->` and `<!-- start N -->` interrupt and restart the server in terminal N.
+A line that ends with `# fails: TEXT` must fail with that text in its error. Others must succeed.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -18,6 +20,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -33,6 +36,7 @@ STEP = re.compile(  # the action, the terminal number and the commands
 )
 SETUP_BLOCK = re.compile(r"<!-- first -->\n```sh\n(.*?)```", re.DOTALL)
 SERVER = re.compile(r"^faunadb (serve|dev|archive)\b")
+FAILING_LINE = re.compile(r"^(.+)  # fails: ([\w ]+)$", re.MULTILINE)
 NAMESPACES = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 LOOPBACK_UP = """
 import fcntl, os, socket, struct, sys
@@ -43,11 +47,19 @@ os.execvp("bash", ["bash", *sys.argv[1:]])
 AWAIT_LOG_LINE = (
     'for n in $(seq 600); do grep -q "$1" "$2" && return; sleep 0.1; done; echo "no $1"; return 1'
 )
+EXPECT_FAILURE = (
+    'if "${@:2}" 2> failure.txt; then echo "succeeded: $*" >&2; return 1; fi; '
+    'cat failure.txt >&2; grep -qF "$1" failure.txt'
+)
 
 
 def build_script(page: str, folder: Path) -> str:
     """Return a shell script that runs the page's commands in order."""
-    lines = ["set -eu -o pipefail", f"await() {{ {AWAIT_LOG_LINE}; }}"]
+    lines = [
+        "set -eu -o pipefail",
+        f"await() {{ {AWAIT_LOG_LINE}; }}",
+        f"fails() {{ {EXPECT_FAILURE}; }}",
+    ]
     servers: dict[str, str] = {}
     for step in STEP.finditer(page):
         number, block = step["number"], step["block"]
@@ -64,13 +76,18 @@ def build_script(page: str, folder: Path) -> str:
             if server[1] == "dev":
                 lines.append(f"await ready {log}")
         else:
-            lines.append(block)
+            lines.append(FAILING_LINE.sub(r"fails '\2' \1", block))
     return "\n".join(lines) + "\n"
 
 
 def run_page(name: str, folder: Path, *continuations: str) -> str:
     """Run a page, then the pages that continue it, and return their combined output."""
-    page = "\n".join((ROOT / "docs" / each).read_text() for each in (name, *continuations))
+    pages = [(ROOT / "docs" / each).read_text() for each in (name, *continuations)]
+    return run_steps("\n".join(pages), folder)
+
+
+def run_steps(page: str, folder: Path) -> str:
+    """Run the marked blocks in the text of a page, and return their output."""
     script = folder / "page.sh"
     script.write_text(build_script(page, folder))
     outside = [
@@ -101,6 +118,25 @@ def run_command(command: list[str], folder: Path) -> str:
     logs = "".join(log.read_text()[-2000:] for log in folder.glob("terminal-*.log"))
     assert 0 == completed.returncode, output[-4000:] + logs
     return output
+
+
+def printed_values(output: str) -> list[Any]:
+    """Return the JSON values at the start of `output`, which the page's queries printed."""
+    values = []
+    with contextlib.suppress(json.JSONDecodeError):  # The page's standard error follows.
+        while True:
+            value, end = json.JSONDecoder().raw_decode(output)
+            values.append(value)
+            output = output[end:].lstrip()
+    return values
+
+
+@pytest.mark.parametrize("line", ["true", "ls missing"])
+def test_line_that_does_not_fail_as_documented_is_detected(line: str, tmp_path: Path) -> None:
+    script = build_script(f"<!-- terminal 1 -->\n```sh\n{line}  # fails: abort\n```", tmp_path)
+
+    with pytest.raises(AssertionError):
+        run_command(["bash", "-c", script], tmp_path)
 
 
 @pytest.mark.extended  # `test_quorum_loss_guide` also runs this page
@@ -146,26 +182,16 @@ def test_reports_guide(tmp_path: Path) -> None:
 
 def test_access_control_guide(tmp_path: Path) -> None:
     """Keys, roles, logins and scopes behave as documented."""
-    output = run_page("how-to/access-control.md", tmp_path).splitlines()
+    values = printed_values(run_page("how-to/access-control.md", tmp_path))
 
-    responses = [json.loads(line) for line in output if line[:1] == "{"]
-    assert ["permission_denied", "permission_denied", "abort", "abort", "unauthorized",
-            "permission_denied", "unauthorized"] == [
-        response["error"]["code"] for response in responses if "error" in response
-    ]  # fmt: skip
-    assert [[3, 7], [12]] == [a["data"] for a in responses if isinstance(a.get("data"), list)]
-    assert [3, 0, 12, 3, 1] == [a["data"] for a in responses if isinstance(a.get("data"), int)]
+    assert [[3, 7], [12]] == [value for value in values if isinstance(value, list)]
+    assert [3, 0, 7, 12, 3, 1] == [value for value in values if isinstance(value, int)]
 
 
 def test_databases_guide(tmp_path: Path) -> None:
     """Each tenant sees only its own data and loses access when its database is deleted."""
-    output = run_page("how-to/databases.md", tmp_path).splitlines()
+    values = printed_values(run_page("how-to/databases.md", tmp_path))
 
-    responses = [json.loads(line) for line in output if line[:1] == "{"]
-    assert ["invalid_query", "unauthorized"] == [
-        response["error"]["code"] for response in responses if "error" in response
-    ]
-    values = [response["data"] for response in responses if "data" in response]
     assert ["north", "south", "Order", 3, 1, 0, "tests", "Order", "west", ["north", "west"]] == [
         value for value in values if value is not None
     ]
@@ -173,13 +199,9 @@ def test_databases_guide(tmp_path: Path) -> None:
 
 def test_limit_tenants_guide(tmp_path: Path) -> None:
     """A write exceeds the quota, and succeeds once the quota is removed."""
-    output = run_page("how-to/limit-tenants.md", tmp_path).splitlines()
+    values = printed_values(run_page("how-to/limit-tenants.md", tmp_path))
 
-    responses = [json.loads(line) for line in output if line[:1] == "{"]
-    assert [None, None, "storage_quota_exceeded", None, None] == [
-        response.get("error", {}).get("code") for response in responses
-    ]
-    assert {"requests_per_second": 200, "query_timeout_ms": 5000} == responses[3]["data"]
+    assert ["Order", {"requests_per_second": 200, "query_timeout_ms": 5000}, 9000] == values[1:]
 
 
 def test_schema_guide(tmp_path: Path) -> None:
@@ -201,7 +223,7 @@ def test_single_node_tutorial(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, tmp_path / name)
     output = run_page("tutorials/single-node.md", tmp_path)
 
-    assert '"data":"hello"' in output
+    assert '"Note"\n"hello"\n' in output
     assert '"state": "member"' in output
     assert any(tmp_path.glob("venv/lib/*/site-packages/faunadb/api/console_files/main.js.gz"))
 
@@ -226,8 +248,9 @@ def test_migration_guide(tmp_path: Path) -> None:
 def test_demo_tutorial(tmp_path: Path) -> None:
     output = run_page("tutorials/demo.md", tmp_path)
 
-    assert '"total":15.9' in output
-    assert '"data":61' in output
+    order, count = printed_values(output)
+    assert 15.9 == order["total"]
+    assert 61 == count
 
 
 def test_import_guide(tmp_path: Path) -> None:
