@@ -4,7 +4,7 @@ copyright: Apache-2.0. This project is not affiliated with Fauna, Inc.
 
 theme:
   name: material
-  font: false
+  font: false # the reader's own fonts, instead of fonts from another host
   icon:
     logo: material/database
   features:
@@ -22,6 +22,9 @@ theme:
       scheme: slate
       primary: indigo
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
+
+hooks:
+  - tools/manual_hooks.py
 
 # `mkdocs build --strict` fails on each of these warnings.
 validation:
@@ -50,6 +53,29 @@ nav:
       - tutorials/single-node.md
       - tutorials/local-cluster.md
   - How-to guides:
+      - Build applications:
+          - how-to/connect.md
+          - how-to/shell.md
+          - how-to/console.md
+          - how-to/schema.md
+          - how-to/access-control.md
+          - how-to/streams.md
+          - how-to/databases.md
+          - how-to/limit-tenants.md
+          - how-to/declare-database.md
+          - how-to/import.md
+          - how-to/export.md
+          - how-to/migrate-from-fauna.md
+      - Query recipes:
+          - how-to/sample-data.md
+          - how-to/from-sql-and-mongodb.md
+          - how-to/relations.md
+          - how-to/upsert.md
+          - how-to/paginate.md
+          - how-to/search.md
+          - how-to/reports.md
+          - how-to/bulk-changes.md
+          - how-to/query-plans.md
       - Run on Kubernetes:
           - how-to/install.md
           - how-to/size-volumes.md
@@ -76,28 +102,6 @@ nav:
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
           - how-to/delete-namespace.md
-      - Build applications:
-          - how-to/migrate-from-fauna.md
-          - how-to/declare-database.md
-          - how-to/connect.md
-          - how-to/shell.md
-          - how-to/console.md
-          - how-to/schema.md
-          - how-to/sample-data.md
-          - how-to/from-sql-and-mongodb.md
-          - how-to/relations.md
-          - how-to/paginate.md
-          - how-to/search.md
-          - how-to/query-plans.md
-          - how-to/access-control.md
-          - how-to/databases.md
-          - how-to/limit-tenants.md
-          - how-to/streams.md
-          - how-to/upsert.md
-          - how-to/reports.md
-          - how-to/bulk-changes.md
-          - how-to/import.md
-          - how-to/export.md
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
           - how-to/point-in-time-without-kubernetes.md
@@ -136,16 +140,16 @@ nav:
       - runbooks/FaunaScheduleBlocked.md
       - runbooks/FaunaTLSNotReady.md
   - Reference:
-      - reference/compatibility.md
-      - reference/crds.md
-      - reference/conditions.md
-      - reference/helm-values.md
-      - reference/cli.md
       - reference/fql.md
       - reference/fsl.md
       - reference/fql-functions.md
       - reference/type-checking.md
       - reference/python-client.md
+      - reference/compatibility.md
+      - reference/crds.md
+      - reference/conditions.md
+      - reference/helm-values.md
+      - reference/cli.md
       - reference/metrics.md
       - reference/cluster-status.md
       - reference/import-api.md
