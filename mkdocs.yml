@@ -48,6 +48,7 @@ markdown_extensions:
 nav:
   - Home: README.md
   - Tutorials:
+      - tutorials/first-application.md
       - tutorials/demo.md
       - tutorials/kubernetes.md
       - tutorials/single-node.md
