@@ -503,8 +503,9 @@ spec:
                     corsOrigins:
                       description: >-
                         The origins of the web pages that may use the client API, such as
-                        `https://app.example`, or `*` for all. If omitted, requests from web pages
-                        are refused. Other clients are not affected.
+                        `https://app.example`, or `*` for all. Only an origin that is listed by name
+                        may send requests with `credentials: "include"`. If omitted, requests from
+                        web pages are refused. Other clients are not affected.
                       type: array
                       maxItems: 64
                       items:

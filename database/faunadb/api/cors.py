@@ -10,6 +10,7 @@ domain resolve to 127.0.0.1 counts as the same origin, and sends no Origin heade
 import ipaddress
 import re
 from dataclasses import dataclass
+from typing import TypeVar
 
 import msgspec
 
@@ -26,11 +27,13 @@ ALLOWED_HEADERS = (
 ALLOWED_METHODS = "GET, POST, PUT, PATCH, DELETE"
 PREFLIGHT_S_MAX = 86_400
 ANY_ORIGIN = "*"
+_ALLOW_CREDENTIALS = ("access-control-allow-credentials", "true")
 _ORIGIN = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
 _LOOPBACK_ORIGIN = re.compile(r"https?://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]{1,5})?")
 _DEFAULT_PORT = re.compile(r"(?:(http://.*):80|(https://.*):443)")
 _PORT = re.compile(r":[0-9]*$")
 _PRIVATE_DOMAINS = (".localhost", ".internal")  # reserved, so no public DNS server controls them
+_Response = TypeVar("_Response", bound=Response | StreamingResponse)
 
 
 @dataclass(frozen=True)
@@ -63,11 +66,48 @@ class BrowserPolicy:
                 return protocol_error(403, "forbidden", text)
         return None
 
+    def with_headers(self, response: _Response, headers: dict[str, str]) -> _Response:
+        """Return `response` with the headers that let an allowed page read it."""
+        origin = headers.get("origin")
+        if origin is None or not self._allows_origin(origin, headers):
+            return response
+        exposed = ", ".join(name for name, _ in response.headers if name.startswith("x-"))
+        more = (*self._origin_headers(origin), ("access-control-expose-headers", exposed))
+        if isinstance(response, StreamingResponse):
+            return msgspec.structs.replace(response, more_headers=more)
+        return msgspec.structs.replace(response, headers=(*response.headers, *more))
+
+    def preflight(self, headers: dict[str, str]) -> Response:
+        """Respond to a preflight request, allowing Fauna's headers and any others requested."""
+        requested = headers.get("access-control-request-headers", "").lower()
+        names = [
+            name.strip()
+            for name in requested.split(",")
+            if requested.isascii() and requested.isprintable()
+        ]
+        others = [name for name in names if name and name not in ALLOWED_HEADERS]
+        allowed = (
+            ("access-control-max-age", str(PREFLIGHT_S_MAX)),
+            ("access-control-allow-headers", ", ".join((*ALLOWED_HEADERS, *others))),
+            ("access-control-allow-methods", ALLOWED_METHODS),
+        )
+        origin = headers.get("origin", ANY_ORIGIN)
+        return Response(200, b"", (*self._origin_headers(origin), *allowed))
+
+    def _origin_headers(self, origin: str) -> Headers:
+        """Allow `origin`. Only a named one may send the browser's cookies and certificates."""
+        allowed_origin = origin if origin.isascii() and origin.isprintable() else "null"
+        headers = ("access-control-allow-origin", allowed_origin), ("vary", "origin")
+        return (*headers, _ALLOW_CREDENTIALS) if self._is_named(origin) else headers
+
     def _allows_origin(self, origin: str, headers: dict[str, str]) -> bool:
-        if origin in self.origins or ANY_ORIGIN in self.origins:
+        if self._is_named(origin) or ANY_ORIGIN in self.origins:
             return True
-        if self.has_console and _is_same_origin(origin, headers):
-            return True
+        return self.has_console and _is_same_origin(origin, headers)
+
+    def _is_named(self, origin: str) -> bool:
+        if origin in self.origins:
+            return origin != ANY_ORIGIN
         return self.is_development and _LOOPBACK_ORIGIN.fullmatch(origin) is not None
 
     def _allows_host(self, host: str) -> bool:
@@ -106,39 +146,3 @@ def parse_origin(text: str) -> str:
         raise ValueError(f"expected SCHEME://HOST[:PORT] without a path, or *, got {text!r}")
     found = _DEFAULT_PORT.fullmatch(origin)
     return origin if found is None else found[1] or found[2]
-
-
-def with_cors_headers(
-    response: Response | StreamingResponse, origin: str
-) -> Response | StreamingResponse:
-    """Return `response` with the headers that let a page from `origin` read it."""
-    exposed = [name for name, _ in response.headers if name.startswith("x-")]
-    more = (*_allow_origin_headers(origin), ("access-control-expose-headers", ", ".join(exposed)))
-    if isinstance(response, StreamingResponse):
-        return msgspec.structs.replace(response, more_headers=more)
-    return msgspec.structs.replace(response, headers=(*response.headers, *more))
-
-
-def preflight(headers: dict[str, str]) -> Response:
-    """Respond to a preflight request, allowing Fauna's headers and any others requested."""
-    requested = headers.get("access-control-request-headers", "").lower()
-    names = [
-        name.strip()
-        for name in requested.split(",")
-        if requested.isascii() and requested.isprintable()
-    ]
-    others = [name for name in names if name and name not in ALLOWED_HEADERS]
-    allowed = (
-        ("access-control-max-age", str(PREFLIGHT_S_MAX)),
-        ("access-control-allow-headers", ", ".join((*ALLOWED_HEADERS, *others))),
-        ("access-control-allow-methods", ALLOWED_METHODS),
-    )
-    return Response(200, b"", (*_allow_origin_headers(headers.get("origin", "*")), *allowed))
-
-
-def _allow_origin_headers(origin: str) -> Headers:
-    allowed_origin = origin if origin.isascii() and origin.isprintable() else "null"
-    return (
-        ("access-control-allow-origin", allowed_origin),
-        ("vary", "origin"),
-    )

@@ -20,7 +20,7 @@ from faunadb.api.auth.failures import FailedAuthentications
 from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwt import KeyProvider
-from faunadb.api.cors import BrowserPolicy, preflight, with_cors_headers
+from faunadb.api.cors import BrowserPolicy
 from faunadb.api.endpoints.cluster import ClusterEndpoints
 from faunadb.api.endpoints.console import Console
 from faunadb.api.endpoints.environment import EnvironmentEndpoint, environment_response
@@ -113,7 +113,7 @@ class Routes:
     ) -> None:
         self.failures = FailedAuthentications(audit)
         self._database = database
-        self._browsers = browsers or BrowserPolicy()
+        self.browsers = browsers or BrowserPolicy()
         self.authenticator = authenticator
         authenticator.on_change.append(streams.wake_all)
         self.gate = Gate(database, authenticator, keys)
@@ -130,7 +130,7 @@ class Routes:
         environment = EnvironmentEndpoint(database)
         export = ExportEndpoints(database, self.exports, self.failures, timeout_ms_max)
         cluster = ClusterEndpoints(database)
-        console = Console(is_enabled=self._browsers.has_console)
+        console = Console(is_enabled=self.browsers.has_console)
         # A path that ends with "*" is a prefix. It applies if no other path is an exact match.
         self._endpoints: dict[str, Endpoint | PublicEndpoint] = {
             "/query/1": Endpoint(_POST, query.handle),
@@ -154,14 +154,14 @@ class Routes:
 
     def handle(self, request: Request, respond: Respond) -> None:
         """Handle `request` and call `respond`, a second time only if the first call raises."""
-        if (refusal := self._browsers.refusal(request.headers)) is not None:
+        if (refusal := self.browsers.refusal(request.headers)) is not None:
             respond(refusal)
             return
         if request.method == "OPTIONS":
-            respond(preflight(request.headers))
+            respond(self.browsers.preflight(request.headers))
             return
-        origin = request.headers.get("origin")
-        send = respond if origin is None else lambda a: respond(with_cors_headers(a, origin))
+        headers, allow = request.headers, self.browsers.with_headers
+        send = (lambda a: respond(allow(a, headers))) if "origin" in headers else respond
         path = request.target.partition("?")[0]
         endpoint = self._endpoints.get(path) or self._match(path, request)
         if request.caller is not None or isinstance(endpoint, PublicEndpoint):

@@ -277,6 +277,8 @@ class Http1:
     def _fail(self, last: Response | Upload) -> None:
         """Queue an error or a rejected request after the pending ones, and stop parsing input."""
         if not self._finished:
+            if isinstance(last, Response) and self._upload is not None:
+                last = self._state.browsers.with_headers(last, self._upload.request.headers)
             self._abandon_upload()
             self._queue.append((last, False))
             self._finished = True

@@ -291,6 +291,7 @@ class Http2:
             upload.release()
             stream.upload = None
             stream.answered_early_s = None if is_complete else self._state.now_s()
+            rejection = self._state.browsers.with_headers(rejection, stream.request.headers)
             self._respond(stream_id, stream, rejection)
         elif is_complete:
             self._dispatch(stream_id, stream, upload)

@@ -32,7 +32,7 @@ class ServerState:
     ) -> None:
         self.limits, self.memory, self.now_s = limits, memory, now_s
         self._routes, self.gate, self.failures = routes, routes.gate, routes.failures
-        self.exports = routes.exports
+        self.browsers, self.exports = routes.browsers, routes.exports
         self.imported_records = routes.imports.totals
         self.input = InputBudgets(limits, memory)
         self.known_heads = KnownHeads(limits.header_bytes_max)
@@ -61,7 +61,7 @@ class ServerState:
         """
         self.requests_total += 1
         if self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max:
-            respond(self.too_many)
+            respond(self.browsers.with_headers(self.too_many, request.headers))
             return
         self.requests_in_flight += 1
         began_s, source, key, is_done = self.now_s(), request.source, id(request), False

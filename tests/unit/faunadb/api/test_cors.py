@@ -6,6 +6,8 @@ import httpx
 import pytest
 
 from faunadb.api.cors import BrowserPolicy, parse_origin
+from faunadb.api.limits import Limits
+from faunadb.api.responses import Response
 from support.http_server import ServerThread, query_body, running_server
 
 AUTH = {"authorization": "Bearer secret"}
@@ -42,8 +44,51 @@ def test_responses_allow_the_requesting_origin(server: ServerThread) -> None:
     for body in (query_body("1"), b""):
         response = httpx.post(f"{server.url}/query/1", headers=headers, content=body)
         assert "https://app.example" == response.headers["access-control-allow-origin"]
-        assert "access-control-allow-credentials" not in response.headers
+        assert "true" == response.headers["access-control-allow-credentials"]
     assert "access-control-allow-origin" not in httpx.get(f"{server.url}/ping").headers
+
+
+@pytest.mark.parametrize(
+    ("policy", "origin", "expected"),
+    [
+        (BrowserPolicy(frozenset({"*", "https://app.example"})), "https://app.example", "true"),
+        (BrowserPolicy(frozenset({"*", "https://app.example"})), "https://any.example", None),
+        (BrowserPolicy(frozenset({"*"})), "http://localhost:3000", None),
+        (BrowserPolicy(frozenset({"*"})), "null", None),
+        (BrowserPolicy(frozenset({"*"})), "*", None),
+        (BrowserPolicy(frozenset({"*"}), is_development=True), "https://any.example", None),
+        (DEVELOPMENT, "http://localhost:3000", "true"),
+        (DEVELOPMENT, "http://[::1]:3000", "true"),
+    ],
+)
+def test_only_named_origins_may_send_credentials(
+    policy: BrowserPolicy, origin: str, expected: str | None
+) -> None:
+    request = {"origin": origin}
+    for response in (policy.preflight(request), policy.with_headers(Response(200, b""), request)):
+        assert origin == dict(response.headers)["access-control-allow-origin"]
+        assert expected == dict(response.headers).get("access-control-allow-credentials")
+
+
+@pytest.mark.parametrize("is_http2", [False, True])
+@pytest.mark.parametrize("origin", ["https://app.example", "https://evil.example"])
+@pytest.mark.parametrize(
+    ("limits", "status"),
+    [(Limits(request_bytes_max=4), 413), (Limits(requests_in_flight_max=0), 429)],
+)
+def test_allowed_page_can_read_a_rejection_that_precedes_routing(
+    limits: Limits, status: int, origin: str, *, is_http2: bool
+) -> None:
+    policy = BrowserPolicy(frozenset({"https://app.example"}))
+    with (
+        running_server(limits=limits, browsers=policy) as server,
+        httpx.Client(http1=not is_http2, http2=is_http2) as client,
+    ):
+        headers = AUTH | {"origin": origin}
+        response = client.post(f"{server.url}/query/1", headers=headers, content=query_body("1"))
+
+    assert status == response.status_code
+    assert (origin in policy.origins) == ("access-control-allow-credentials" in response.headers)
 
 
 def test_request_from_another_origin_is_not_executed(server: ServerThread) -> None:
