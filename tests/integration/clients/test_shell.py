@@ -102,6 +102,55 @@ def test_explain_command_turns_plans_and_hints_on_and_off(endpoint):
     assert result.stderr.count("`index byA { terms [.a] }`") == 1
 
 
+def test_failed_query_shows_its_plan(endpoint):
+    query = "Note.all().count(); abort(1)"
+    assert "plan: scan Note" in run(endpoint, "--explain", query).stderr
+    assert "plan:" not in run(endpoint, query).stderr
+    assert "plan:" not in run(endpoint, "--explain", "1 +").stderr
+
+
+def test_timing_is_printed_for_successes_and_failures_while_it_is_on(endpoint):
+    result = run(endpoint, stdin="1\n\\timing on\n2\n\\timing off\n3\n\\timing on\nabort(4)")
+    assert "1\n2\n3\n" == result.stdout
+    assert 2 == len(re.findall(r"^time: [\d,]+ ms \(server: ", result.stderr, re.MULTILINE))
+
+
+@pytest.mark.parametrize(
+    ("query", "table"),
+    [
+        ("Set.sequence(0, 2).map(n => { n: n })", "n\n-\n0\n1\n(2 rows)\n"),
+        ('["a"]', "value\n-----\na\n(1 row)\n"),
+        ("{ data: [1], b: null }", "data |    b\n-----+-----\n[1]  | null\n(1 row)\n"),
+        ("[]", "(0 rows)\n"),
+        ("7", "7\n"),
+    ],
+)
+def test_table_has_a_row_for_each_element(endpoint, query, table):
+    assert table == run(endpoint, "--format", "table", query).output
+
+
+def test_definitions_are_listed_and_described(endpoint):
+    assert re.search(r"Book +\| collection \| byTitle, search", run(endpoint, "\\d").output)
+    assert "function borrow(x)" in run(endpoint, "\\d borrow").output
+    assert "(0 rows)\n" == run(endpoint, "--database", "child", "\\d").output
+    assert "no definition named book" in run(endpoint, "\\d book").stderr
+    assert "needs the role" in run(endpoint, "--secret", "wrong", "\\d").stderr
+
+
+def test_description_of_a_collection_has_the_fields_of_a_sample(endpoint):
+    script = """
+    Database.create({name: "sampled"})
+    \\use sampled
+    Collection.create({name: "A"})
+    A.create({at: 1.5, to: A.create({at: Time.now(), "@x": {"@y": 1}})}).id
+    \\d A
+    """
+    output = run(endpoint, stdin=script).output
+    assert "collection A {" in output
+    assert re.search(r"at +\| (Time, Double|Double, Time) \| +2", output)
+    assert re.search(r"to +\| Ref +\| +1", output)
+
+
 def test_use_switches_the_database(endpoint):
     count = "Collection.all().count()"
     result = run(endpoint, stdin=f"\\use child\n{count}\n\\use ..\n{count}\n\\use missing")

@@ -4,6 +4,8 @@
     prompt       the interactive editor, with `completion` and `history`
     session      runs queries and backslash commands, and prints their results
     script       finds the ends of queries, with the real parser
+    describe     lists and describes the definitions of the schema
+    table        lays out results as tables
     display      colors, and the escaping of text from the server
 
 Note: `faunadb serve` imports `command`, so that imports the other modules only when it runs.

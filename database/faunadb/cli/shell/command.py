@@ -23,6 +23,7 @@ class ShellOptions:
     output_format: str | None = None
     all_pages: bool = False
     explain: bool = False
+    timing: bool = False
     timeout_s: int = 120
     no_history: bool = False
 
@@ -37,7 +38,7 @@ shell_options = option_group(
     click.option(
         "--format",
         "output_format",
-        type=click.Choice(["fql", "json"]),
+        type=click.Choice(["fql", "json", "table"]),
         help="Format of results. Default: fql on a terminal, and otherwise json.",
     ),
     click.option(
@@ -48,6 +49,11 @@ shell_options = option_group(
         is_flag=True,
         help="Print the plan and the performance hints of each query. The query still runs, "
         "including its writes.",
+    ),
+    click.option(
+        "--timing",
+        is_flag=True,
+        help="Print the duration of each query. The interactive shell does this by default.",
     ),
     click.option(
         "--timeout",
@@ -74,10 +80,11 @@ def run_shell(connection: Connection, options: ShellOptions) -> int:
         options.timeout_s,
         all_pages=options.all_pages,
         explain=options.explain,
+        timing=options.timing or (query is None and sys.stdin.isatty()),
     ) as session:
         try:
             if query is not None:
-                return 0 if session.query(query) else 1
+                return 0 if session.run(query) else 1
             if not sys.stdin.isatty():
                 return 0 if session.run_script(_read_input()) else 1
             if not session.check_connection():

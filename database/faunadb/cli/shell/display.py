@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import sys
 from collections.abc import Iterator
 
@@ -48,6 +49,11 @@ def highlight(text: str) -> Iterator[tuple[str, str]]:
     if rest := text[position:]:
         opening = _UNFINISHED.match(rest.lstrip())
         yield "" if opening is None else "green" if opening["string"] else _COMMENT_COLOR, rest
+
+
+def terminal_width() -> int | None:
+    """Return the width of standard output, or None if it is not a terminal."""
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
 
 
 def print_result(text: str) -> None:

@@ -8,32 +8,39 @@ applied.
 
 import json
 import re
+import time
 from collections.abc import Callable
 from types import TracebackType
 from typing import Any, Self
 
+import click
 import httpx
 
 from faunadb.cli.connection import Connection, parse_database
-from faunadb.cli.shell.display import print_message, print_result
+from faunadb.cli.shell.display import print_message, print_result, terminal_width
 from faunadb.cli.shell.script import is_command, split_script
+from faunadb.cli.shell.table import format_table
 from faunadb.fql.wire.plans import read_name
+from faunadb.model.schema import SystemCollection
 
 RESPONSE_GRACE_S = 5.0  # lets the server report a timeout itself
 ENVIRONMENT_TIMEOUT_S = 5.0
-WIRE_FORMATS = {"fql": "decorated", "json": "simple"}
+WIRE_FORMATS = {"fql": "decorated", "json": "simple", "table": "simple"}
 HELP = """\
 Enter runs a complete query, and otherwise starts a new line. Alt-Enter always starts a new line.
 Tab completes. Up and Ctrl-R search the history. Ctrl-C discards the input or stops the query.
 
-\\use PATH         switch to a child database; also \\use .. and \\use /
-\\next             print the next page of the last set
-\\format fql|json  choose the format of results
-\\explain on|off   print the plan and the performance hints of each query that runs
-\\stats            print the statistics of the last query
-\\help             print this help
-\\quit             exit, as Ctrl-D does"""
-COMMANDS = re.findall(r"^\\\w+", HELP, re.MULTILINE)
+\\d                      list the collections, functions, roles and access providers
+\\d NAME                 print a definition, and the fields in a sample of a collection
+\\use PATH               switch to a child database; also \\use .. and \\use /
+\\next                   print the next page of the last set
+\\format fql|json|table  choose the format of results
+\\explain on|off         print the plan and the performance hints of each query that runs
+\\timing on|off          print the duration of each query
+\\stats                  print the statistics of the last query
+\\help                   print this help
+\\quit                   exit, as Ctrl-D does"""
+COMMANDS = list(dict.fromkeys(re.findall(r"^\\\w+", HELP, re.MULTILINE)))
 _MAYBE_APPLIED = "If the query writes, check whether it was applied before you run it again."
 _DECORATED_PAGE_START = "{\n  data: ["
 _DECORATED_PAGE_END = re.compile(r'\],\n  after: "([^"\\]+)"\n\}\Z')
@@ -41,6 +48,10 @@ _DECORATED_PAGE_END = re.compile(r'\],\n  after: "([^"\\]+)"\n\}\Z')
 
 class _Failed(Exception):
     """A query or command failed. The message is shown to the user."""
+
+    def __init__(self, message: str, stats: dict[str, Any] | None = None) -> None:
+        super().__init__(message)
+        self.stats = stats or {}
 
 
 class Session:
@@ -54,12 +65,13 @@ class Session:
         *,
         all_pages: bool = False,
         explain: bool = False,
+        timing: bool = False,
     ) -> None:
         self.connection = connection
         self.cursor: str | None = None  # of the page after the last result
         self.has_quit = False
         self._format, self._timeout_s, self._all_pages = output_format, timeout_s, all_pages
-        self._explain = explain
+        self._explain, self._timing = explain, timing
         self._http = connection.client(timeout_s + RESPONSE_GRACE_S)
         self._last_response: dict[str, Any] = {}
         self._environment: dict[str, Any] | None = None
@@ -126,8 +138,10 @@ class Session:
             return False
         return True
 
-    def _command(self, words: list[str]) -> None:
+    def _command(self, words: list[str]) -> None:  # noqa: C901 - one case for each command
         match words:
+            case ["\\d", *names] if len(names) <= 1:
+                self._describe(*names)
             case ["\\use", path]:
                 self._use(path)
             case ["\\next"]:
@@ -138,6 +152,8 @@ class Session:
                 self._format = name
             case ["\\explain", "on" | "off" as setting]:
                 self._explain = setting == "on"
+            case ["\\timing", "on" | "off" as setting]:
+                self._timing = setting == "on"
             case ["\\stats"]:
                 print_result(json.dumps(self._last_response.get("stats", {}), indent=2))
             case ["\\help" | "\\?"]:
@@ -159,24 +175,74 @@ class Session:
         self._post(connection, {"query": "null"})
         self.connection, self.cursor, self._environment = connection, None, None
 
+    def _describe(self, name: str = "") -> None:
+        from faunadb.cli.shell import describe  # noqa: PLC0415 - slow, and rarely needed
+
+        files = self._schema_files()
+        if not name:
+            _print_table(describe.list_definitions(files))
+            return
+        sources = describe.find_sources(files, name)
+        if not sources:
+            raise _Failed(f"error: the schema has no definition named {name}. \\d lists them.")
+        print_result("\n".join(sources.values()))
+        if SystemCollection.COLLECTION in sources:
+            query = f"Collection(name).all().take({describe.SAMPLE_DOCUMENTS}).toArray()"
+            request = {"query": query, "arguments": {"name": name}}
+            sample = self._post(self.connection, request, "tagged")
+            click.echo(f"\nFields in a sample of {len(sample)} documents:")
+            _print_table(describe.list_fields(sample))
+
+    def _schema_files(self) -> dict[str, str]:
+        headers = _authorization(self.connection)
+        try:
+            response = self._http.get("/schema/1/files?details=true", headers=headers)
+            return dict(response.raise_for_status().json()["contents"])
+        except httpx.RequestError as error:
+            raise _Failed(f"error: {self.connection.describe_failure(error)}") from None
+        except (httpx.HTTPStatusError, ValueError, KeyError, TypeError):
+            raise _Failed(
+                f"error: cannot read the schema (status {response.status_code}). The secret needs "
+                "the role admin, server or server-readonly."
+            ) from None
+
     def _print_pages(self, request: dict[str, Any]) -> None:
         while True:
-            data = self._post(self.connection, request)
+            began_s = time.monotonic()
+            try:
+                data = self._post(self.connection, request)
+            except _Failed as failure:
+                cost = self._describe_cost(failure.stats, time.monotonic() - began_s)
+                raise _Failed("\n".join([str(failure), *cost])) from None
+            cost = self._describe_cost(self._last_response["stats"], time.monotonic() - began_s)
             is_text = self._format == "fql" and isinstance(data, str)
-            print_result(data if is_text else json.dumps(data, indent=2, ensure_ascii=False))
-            if self._explain:
-                print_message(_describe_plans(self._last_response["stats"]["plans"]))
+            if self._format == "table" and isinstance(data, dict | list):
+                _print_table(_elements(data))
+            else:
+                print_result(data if is_text else json.dumps(data, indent=2, ensure_ascii=False))
+            for line in cost:
+                print_message(line)
             self.cursor = _decorated_cursor(data) if is_text else _simple_cursor(data)
             if self.cursor is None or not self._all_pages:
                 return
             request = _page_request(self.cursor)
 
-    def _post(self, connection: Connection, request: dict[str, Any]) -> Any:
+    def _describe_cost(self, stats: dict[str, Any], elapsed_s: float) -> list[str]:
+        """Return the plan and the time, if they are turned on and the server has reported them."""
+        lines = [_describe_plans(stats["plans"])] if "plans" in stats else []
+        if self._timing and stats:
+            lines.append(
+                f"time: {elapsed_s * 1000:,.0f} ms (server: {stats['query_time_ms']:,} ms, "
+                f"reads: {stats['read_ops']:,}, writes: {stats['write_ops']:,})"
+            )
+        return lines
+
+    def _post(self, connection: Connection, request: dict[str, Any], wire_format: str = "") -> Any:
         """Send a query, print what it has logged, and return its result. Raises `_Failed`."""
         headers = {
             **_authorization(connection),
             "x-explain": str(self._explain).lower(),
-            "x-format": WIRE_FORMATS[self._format],
+            "x-format": wire_format or WIRE_FORMATS[self._format],
             "x-query-timeout-ms": str(self._timeout_s * 1000),
         }
         try:
@@ -195,7 +261,7 @@ class Session:
             self._environment = None
         self._last_response = body
         if "error" in body:
-            raise _Failed(_describe_error(body))
+            raise _Failed(_describe_error(body), body.get("stats"))
         if body.get("summary"):
             print_message(str(body["summary"]))
         return body["data"]
@@ -239,6 +305,18 @@ def _describe_plans(plans: list[dict[str, Any]]) -> str:
         counts += [f"times: {plan['times']:,}"] if plan["times"] > 1 else []
         lines.append(f"plan: {name} ({', '.join(counts)})" if counts else f"plan: {name}")
     return "\n".join(lines) or "plan: no collection or index was searched"
+
+
+def _print_table(elements: list[Any]) -> None:
+    click.echo(format_table(elements, terminal_width()))
+
+
+def _elements(data: dict[str, Any] | list[Any]) -> list[Any]:
+    """Return the elements of an array or of a page. Any other object is a single element."""
+    if isinstance(data, list):
+        return data
+    is_page = isinstance(data.get("data"), list) and data.keys() <= {"data", "after"}
+    return data["data"] if is_page else [data]
 
 
 def _page_request(cursor: str) -> dict[str, Any]:
