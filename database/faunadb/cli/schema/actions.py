@@ -73,7 +73,7 @@ def push(database: SchemaClient, directory: Path, *, only_stage: bool, is_confir
         return
     database.update(files, preview.version, staged=True)
     if only_stage:
-        _show_status(database.staged())
+        _show_status(database, database.staged())
     else:
         _finish_push(database, files, preview.destructive)
 
@@ -101,7 +101,7 @@ def status(database: SchemaClient) -> None:
     staged = database.staged()
     click.echo(colored(staged.diff, "semantic"), nl=False)
     _list("A commit needs confirmation, because it would:", staged.destructive)
-    _show_status(staged)
+    _show_status(database, staged)
 
 
 def commit(database: SchemaClient, *, is_confirmed: bool) -> None:
@@ -140,12 +140,14 @@ def _require_staged(database: SchemaClient) -> Staged:
     return staged
 
 
-def _show_status(staged: Staged) -> None:
+def _show_status(database: SchemaClient, staged: Staged) -> None:
     if staged.status == "none":
         click.echo("No schema is staged.")
     else:
         click.echo(f"Staged schema: {staged.status}. {_NEXT_STEPS[staged.status]}")
+    if staged.status == "failed":
         click.echo(staged.pending_summary, nl=False)
+    _list("Index builds:", database.builds())
 
 
 def _await_builds(database: SchemaClient) -> Staged:
@@ -153,8 +155,9 @@ def _await_builds(database: SchemaClient) -> Staged:
     progress, pause_s = ProgressLine(), POLL_S
     try:
         while (staged := database.staged()).status == "pending":
-            lines = staged.pending_summary.splitlines()
-            progress.show(" ".join(line.strip(" *~") for line in lines))
+            if builds := database.builds():
+                more = f" (and {len(builds) - 1} more)" if len(builds) > 1 else ""
+                progress.show(f"Building {builds[0]}{more}")
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, POLL_MAX_S)
     except KeyboardInterrupt:

@@ -59,6 +59,19 @@ class Staged(Changes, frozen=True):
     pending_summary: str
 
 
+class Index(msgspec.Struct, frozen=True):
+    """An index or a unique constraint. `documents_indexed` is None unless it is being built."""
+
+    collection: str
+    name: str
+    definition: str
+    documents_indexed: int | None
+
+
+class _Indexes(msgspec.Struct, frozen=True):
+    indexes: list[Index]
+
+
 class SchemaClient(ClusterClient):
     """The schema of one database. Every method raises `RequestFailed`."""
 
@@ -69,6 +82,16 @@ class SchemaClient(ClusterClient):
 
     def staged(self) -> Staged:
         return self._call("GET", "staged/status?details=true&diff=semantic", Staged)
+
+    def builds(self) -> list[str]:
+        """Describe the progress of each index that is being built, whether it is staged or not."""
+        lines = (
+            f"{index.name or index.definition} of {index.collection}: "
+            f"{index.documents_indexed:,} documents indexed"
+            for index in self._call("GET", "indexes", _Indexes).indexes
+            if index.documents_indexed is not None
+        )
+        return list(dict.fromkeys(lines))  # Both schemas may have the same index.
 
     def preview(self, files: Files, style: str = "semantic", *, staged: bool = False) -> Preview:
         """Validate the files, and compare them with the active schema or the staged one.

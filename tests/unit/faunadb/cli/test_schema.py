@@ -211,11 +211,17 @@ def test_push_stages_the_migration_of_a_unique_field(large: Server) -> None:
 
 def test_staged_schema_waits_for_its_commit(large: Server) -> None:
     assert "Staged schema: pending" in large.push(INDEXED, "--stage")
-    assert "index byN: building" in large.run("status")
+    assert "byN of A: 0 documents indexed" in large.run("status")
     assert {"main.fsl": PLAIN} == large.active()
     assert "up to date" in large.run("pull", "--staged")
     large.run("commit")
     assert {"main.fsl": INDEXED} == large.active()
+
+
+def test_status_shows_a_build_of_the_active_schema(large: Server) -> None:
+    large.store.data("A.definition.update({ constraints: [{ unique: ['n'] }] })")
+
+    assert "  - unique [.n] of A: 0 documents indexed" in large.run("status")
 
 
 def test_interrupted_push_resumes_with_the_index_that_was_built(large: Server) -> None:
