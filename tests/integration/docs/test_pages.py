@@ -209,9 +209,14 @@ def test_schema_guide(tmp_path: Path) -> None:
     output = run_page("how-to/schema.md", tmp_path)
 
     assert "* Adding collection `Customer` to main.fsl:1:1" in output
-    assert '"data":"hello Ada"' in output
-    assert "// Registered customers.\\ncollection Customer {\\n  name: String" in output
+    assert '"hello Ada"' in output
+    assert "// Registered customers.\ncollection Customer {\n  name: String" in output
     assert "-   history_days 2" in output
+    assert "  - delete function `hello`\nError: nothing was changed." in output
+    assert "will be committed when its indexes are built" in output
+    assert '"fullName": "No. ' in output
+    assert "Staged schema: ready" in output
+    assert "The staged schema was committed." in output
 
 
 def test_single_node_tutorial(tmp_path: Path) -> None:
@@ -317,4 +322,6 @@ def test_shell_guide(tmp_path: Path) -> None:
     output = run_page("how-to/shell.md", tmp_path)
 
     assert '"Dune by Herbert"' in output
+    assert "title   | author\n--------+--------\nDune    | Herbert\n" in output
+    assert "Book | collection |" in output
     assert 3 == len(re.findall(r"^  data: \[$", output, re.MULTILINE))
