@@ -16,7 +16,7 @@ _TAGS = {
 
 def list_definitions(files: Files) -> list[dict[str, str]]:
     """Return a row for each definition. Collections come first."""
-    order, definitions = list(KINDS), parse_files(files).definitions
+    order, definitions = list[int](KINDS), parse_files(files).definitions
     return [
         {
             "name": name,
