@@ -14,6 +14,14 @@ const UNKNOWN_OUTCOME =
 
 export type Arguments = Record<string, Value>;
 
+export interface ReadOptions {
+  /** Cancels the query on the server too. */
+  signal?: AbortSignal;
+  timeoutMs?: number;
+  /** Type check the query if the database checks the user's queries. */
+  isChecked?: boolean;
+}
+
 /** One kind of read that a query made, as `x-explain` reports it. */
 export interface Plan {
   operation: string;
@@ -65,14 +73,19 @@ export class ApiError extends Error {
   }
 }
 
+class Cancellation extends Error {}
+
+export const isCancellation = (error: unknown) => error instanceof Cancellation;
+export const isTimeout = (error: unknown) => error instanceof ApiError && error.status === 440;
+
 export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Add a database path to a secret of the form key, key:role or key:path:role. */
-function scopeSecret(secret: string, path: string[]): string {
-  if (path.length === 0) return secret;
+/** Add a database path and a role to a secret of the form key, key:role or key:path:role. */
+function scopeSecret(secret: string, path: string[], role: string): string {
+  if (path.length === 0 && !role) return secret;
   const [key, ...scope] = secret.split(":");
-  const role = scope.pop() ?? "admin";
-  return `${key}:${[...scope, ...path].join("/")}:${role}`;
+  const ownRole = scope.pop() ?? "admin";
+  return [key, [...scope, ...path].join("/"), role || ownRole].filter(Boolean).join(":");
 }
 
 // A request ID holds the cluster's time, from which the browser's clock may differ.
@@ -100,6 +113,9 @@ async function once<T>(attempt: Promise<T>): Promise<T> {
   try {
     return await attempt;
   } catch (error) {
+    if (isCancellation(error)) {
+      throw new Cancellation("The query was cancelled. If it writes, it may have been applied.");
+    }
     const isUnknown =
       error instanceof ApiError && (error.status === NO_RESPONSE || error.status >= 500);
     if (isUnknown)
@@ -118,7 +134,13 @@ export class Client {
   constructor(
     private readonly secret: string,
     readonly path: string[] = [],
+    private readonly role = "",
   ) {}
+
+  /** Return a client with a scope such as "@role/clerk" or "@doc/User/1". "" is no scope. */
+  as(role: string): Client {
+    return new Client(this.secret, this.path, role);
+  }
 
   /** Return a client for the secret's own database. */
   get home(): Client {
@@ -130,9 +152,13 @@ export class Client {
     return text.includes(this.secret.split(":")[0]!);
   }
 
-  /** Run one of the console's own read-only queries. Variable parts must be in `args`. */
-  async read(query: string, args: Arguments = {}): Promise<Value> {
-    return (await retrying(() => this.query(query, args, { "x-typecheck": "false" }))).data;
+  /** Run one of the console's own read-only queries. Variable parts must be quoted or in `args`. */
+  async read(query: string, args: Arguments = {}, options: ReadOptions = {}): Promise<Value> {
+    const headers = {
+      ...(!options.isChecked && { "x-typecheck": "false" }),
+      "x-query-timeout-ms": String(options.timeoutMs ?? QUERY_TIMEOUT_MS),
+    };
+    return (await retrying(() => this.query(query, args, headers, options.signal))).data;
   }
 
   /** Run one of the console's own queries that write. Variable parts must be in `args`. */
@@ -146,8 +172,14 @@ export class Client {
    * A browser resends a request by itself if a reused connection breaks. The request ID makes the
    * cluster apply it at most once.
    */
-  run(query: string, args: Arguments = {}, headers = {}): Promise<QueryResult> {
-    return once(this.query(query, args, { ...headers, "x-fauna-request-id": newRequestId() }));
+  run(
+    query: string,
+    args: Arguments = {},
+    headers = {},
+    signal?: AbortSignal,
+  ): Promise<QueryResult> {
+    const identified = { ...headers, "x-fauna-request-id": newRequestId() };
+    return once(this.query(query, args, identified, signal));
   }
 
   /** Call an endpoint that changes nothing. The method is POST if there is a body. */
@@ -174,7 +206,10 @@ export class Client {
     const response = await fetch(`../${endpoint}`, {
       ...init,
       method: init.body === undefined ? "GET" : "POST",
-      headers: { ...init.headers, authorization: `Bearer ${scopeSecret(this.secret, this.path)}` },
+      headers: {
+        ...init.headers,
+        authorization: `Bearer ${scopeSecret(this.secret, this.path, this.role)}`,
+      },
       cache: "no-store",
       redirect: "error",
     }).catch(noResponse);
@@ -182,7 +217,12 @@ export class Client {
     return response;
   }
 
-  private async query(query: string, args: Arguments, headers: object): Promise<QueryResult> {
+  private async query(
+    query: string,
+    args: Arguments,
+    headers: object,
+    signal?: AbortSignal,
+  ): Promise<QueryResult> {
     const encoded = Object.entries(args).map(([name, value]) => [name, encode(value)]);
     const body = await this.json<Omit<QueryResult, "data"> & { data: unknown; txn_ts: number }>(
       "query/1",
@@ -194,8 +234,11 @@ export class Client {
           "x-query-timeout-ms": String(QUERY_TIMEOUT_MS),
           ...headers,
         },
+        signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])]),
       },
-    );
+    ).catch((error) => {
+      throw signal?.aborted ? new Cancellation("The query was cancelled.") : error;
+    });
     clusterAheadMs = body.txn_ts / 1000 - Date.now();
     return { ...body, data: decode(body.data) };
   }

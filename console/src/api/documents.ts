@@ -3,8 +3,6 @@
 import { formatLine } from "../values/format";
 import {
   fieldsOf,
-  int,
-  itemsOf,
   pageOf,
   textOf,
   time,
@@ -14,7 +12,6 @@ import {
 } from "../values/value";
 import { ApiError, type Client } from "./client";
 
-export const PAGE_SIZE = 50;
 const CHANGED = "changed";
 // The part of a write that guards against overwriting a change that the user has not seen.
 const UNCHANGED_DOCUMENT = `
@@ -63,19 +60,6 @@ export async function collectionNames(client: Client): Promise<string[]> {
 
 export function createCollection(client: Client, name: string) {
   return client.write("Collection.create({ name: name }).name", { name });
-}
-
-/**
- * Return the documents from the ID `from` on, and the first document of the next page.
- *
- * A cursor would keep showing the time of the first page, and so hide the user's own changes.
- */
-export async function readPage(client: Client, collection: string, from?: string) {
-  const query = `let coll = Collection(collection)
-    let documents = if (from == null) coll.all() else coll.all({ from: coll.byId(from) })
-    documents.take(size).toArray()`;
-  const args = { collection, from: from ?? null, size: int(PAGE_SIZE + 1) };
-  return itemsOf(await client.read(query, args));
 }
 
 /** Return the current version, or null if the document does not exist. */

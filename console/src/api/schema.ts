@@ -22,6 +22,32 @@ export interface Staged {
   diff: string;
 }
 
+export interface IndexedField {
+  path: (string | number)[];
+  mva?: boolean;
+  descending?: boolean;
+}
+
+/** An index, or a unique constraint, whose name is "". */
+export interface Index {
+  collection: string;
+  name: string;
+  definition: string;
+  terms: IndexedField[];
+  values: IndexedField[];
+  text: IndexedField[];
+  status: "building" | "complete" | "failed";
+  staged: boolean;
+  queryable: boolean;
+  documents_indexed: number | null;
+  failure: string;
+}
+
+export async function readIndexes(client: Client, collection: string): Promise<Index[]> {
+  const { indexes } = await client.get<{ indexes: Index[] }>("schema/1/indexes");
+  return indexes.filter((index) => index.collection === collection);
+}
+
 export async function readSchema(client: Client): Promise<Schema> {
   type Listing = { version: number; files: { filename: string }[] };
   const { version, files: listed } = await client.get<Listing>("schema/1/files");

@@ -7,14 +7,15 @@ import { AccessPage } from "../pages/access/AccessPage";
 import { ClusterPage } from "../pages/cluster/ClusterPage";
 import { DataPage } from "../pages/data/DataPage";
 import { DatabasesPage } from "../pages/DatabasesPage";
+import { ManualPage } from "../pages/ManualPage";
 import { QueryPage } from "../pages/query/QueryPage";
 import { SchemaPage } from "../pages/schema/SchemaPage";
 import { Button } from "../ui/controls";
-import { forgetDrafts } from "../ui/hooks";
+import { drafts } from "../ui/hooks";
 import { Icon } from "../ui/Icon";
 import { link, useRoute } from "./route";
 import { SignIn } from "./SignIn";
-import { storedHistory, storedSecret } from "./storage";
+import { storedEditors, storedHistory, storedSecret } from "./storage";
 import { toggleTheme } from "./theme";
 
 const PAGES = [
@@ -24,12 +25,14 @@ const PAGES = [
   { name: "access", title: "Keys and roles", icon: "key", Page: AccessPage },
   { name: "databases", title: "Databases", icon: "database", Page: DatabasesPage },
   { name: "cluster", title: "Cluster", icon: "pulse", Page: ClusterPage },
+  { name: "manual", title: "Manual", icon: "book", Page: ManualPage },
 ] as const;
 
 export function App() {
   const [secret, setSecret] = useState(storedSecret.get);
   function changeSecret(next: string | null) {
-    forgetDrafts();
+    drafts.clear();
+    storedEditors.set(null);
     storedHistory.set(null);
     storedSecret.set(next);
     setSecret(next);

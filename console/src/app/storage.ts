@@ -27,4 +27,6 @@ function stored(area: Area, name: string) {
 export const storedSecret = stored("sessionStorage", "secret");
 /** The query history belongs to that secret, and is removed with it. */
 export const storedHistory = stored("sessionStorage", "history");
+/** So is the content of the query editor. */
+export const storedEditors = stored("sessionStorage", "editors");
 export const storedTheme = stored("localStorage", "theme");

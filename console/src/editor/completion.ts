@@ -11,6 +11,8 @@ import { FQL_KEYWORDS } from "./language";
 
 const CONTEXT_CHARACTERS_MAX = 2000;
 const CHAIN = /([A-Za-z_]\w*)((?:\s*(?:\(\)|!|\??\.\w+))*)\s*$/;
+const FINISHED_BRACES = /\{[^{}]*\}/;
+const OVERLOADS = /\((\(.*?)\) & \(\(.*/; // The group is the first one.
 
 export interface Environment {
   globals: Record<string, string>;
@@ -60,19 +62,44 @@ function typeOfChain(text: string, { globals, types }: Environment): string {
   return type;
 }
 
-/** Return the type of the elements that the innermost unfinished call or projection receives. */
-function typeOfElement(text: string, environment: Environment): string {
-  const call = /\.\w+\([^(]*$|\{[^{}()]*$/.exec(text);
-  const type = call ? typeOfChain(text.slice(0, call.index), environment) : "";
-  const [name, argument] = splitType(type);
+/** Return the type of one element of a set, an array or a collection, or else `type` itself. */
+function elementOf(type: string): string {
+  const [name, argument] = splitType(type.replace(/^(?:Set|Array)<(Ref<\w+>)>/, "$1"));
   return argument || name.replace(/Collection$/, "");
 }
 
+/** Return the type that the innermost unfinished projection receives, or "" outside of one. */
+function typeOfProjected(text: string, environment: Environment): string {
+  while (FINISHED_BRACES.test(text)) text = text.replace(FINISHED_BRACES, "");
+  const start = /\{[^{(]*$/.exec(text.replaceAll("()", "  "))?.index;
+  if (start === undefined) return "";
+  const head = text.slice(0, start);
+  const field = /(?:[{,]\s*|:\s*\.)(\w+)\s*$/.exec(head)?.[1];
+  const outer = field ? typeOfProjected(head, environment) : "";
+  const nested = field && own(own(environment.types, outer)?.fields, field);
+  return elementOf(nested ?? typeOfChain(head, environment));
+}
+
+/** Return the type of the elements that the innermost unfinished call or projection receives. */
+function typeOfElement(text: string, environment: Environment): string {
+  const call = /\.\w+\([^()]*$/.exec(text.replaceAll("()", "  "));
+  const ofCall = call ? elementOf(typeOfChain(text.slice(0, call.index), environment)) : "";
+  return typeOfProjected(text, environment) || ofCall;
+}
+
 function members(type: string, { types }: Environment): Completion[] {
-  return Object.entries(own(types, splitType(type)[0])?.fields ?? {}).map(([label, detail]) => {
-    const isMethod = detail.includes("=>");
+  return Object.entries(own(types, splitType(type)[0])?.fields ?? {}).map(([label, signature]) => {
+    const isMethod = signature.includes("=>");
+    const detail = signature.replace(OVERLOADS, "$1");
     return { label, detail, type: isMethod ? "method" : "property", boost: isMethod ? 0 : 1 };
   });
+}
+
+/** Return the fields that a projection can name after `text`, or else the global names. */
+function namesAfter(text: string, environment: Environment): Completion[] {
+  const type = /[{,]\s*$/.test(text) ? typeOfProjected(text, environment) : "";
+  const fields = members(type, environment).filter((each) => each.type === "property");
+  return fields.length ? fields : globalNames(environment);
 }
 
 function membersAfter(text: string, environment: Environment): Completion[] {
@@ -112,7 +139,7 @@ export function completeFrom(current: () => Promise<Environment | undefined>): C
     if (!isMember && !word.text && !context.explicit) return null;
     const options = isMember
       ? membersAfter(withoutArguments(before.replace(/\??\.$/, "")), environment)
-      : globalNames(environment);
+      : namesAfter(withoutArguments(before), environment);
     return { from: word.from, options, validFor: /^\w*$/ };
   };
 }

@@ -4,15 +4,13 @@ import { useState } from "preact/hooks";
 
 import { documentLink } from "../app/route";
 import { formatLine, shortTime } from "../values/format";
-import { fieldsOf, tagged, type Identity, type Value } from "../values/value";
+import { asRecords, fieldsOf, tagged, type Identity, type Value } from "../values/value";
 import { Button } from "./controls";
 
 const COLUMNS_MAX = 40;
 const ROWS_PER_STEP = 200;
 const CELL_CHARACTERS_MAX = 300;
 const SYSTEM_COLLECTIONS = ["Key", "Token", "Credential"];
-
-const isRecord = (value: Value) => value instanceof Map || tagged(value)?.kind === "doc";
 
 function isBrowsable(identity: Identity): boolean {
   return identity.by === "id" && !SYSTEM_COLLECTIONS.includes(identity.collection);
@@ -68,10 +66,33 @@ function Row({ row, columns, selectedId }: { row: Value; columns: string[]; sele
   );
 }
 
-export function ValueTable(props: { label: string; rows: Value[]; selectedId?: string }) {
+interface Props {
+  label: string;
+  rows: Value[];
+  selectedId?: string;
+  sorted?: { column: string; descending: boolean };
+  /** With it, the column headings are buttons. */
+  onSort?(column: string): void;
+}
+
+function Heading({ name, sorted, onSort }: Props & { name: string }) {
+  const direction = sorted?.descending ? "descending" : "ascending";
+  return (
+    <th title={name} aria-sort={sorted?.column === name ? direction : undefined}>
+      {onSort ? (
+        <button type="button" aria-label={`Sort by ${name}`} onClick={() => onSort(name)}>
+          {name}
+        </button>
+      ) : (
+        name
+      )}
+    </th>
+  );
+}
+
+export function ValueTable(props: Props) {
   const [rowsMax, setRowsMax] = useState(ROWS_PER_STEP);
-  let rows = props.rows.slice(0, rowsMax);
-  if (!rows.every(isRecord)) rows = rows.map((row) => new Map([["value", row]]));
+  const rows = asRecords(props.rows.slice(0, rowsMax));
   const names = columnsOf(rows);
   const columns = names.slice(0, COLUMNS_MAX);
   return (
@@ -80,7 +101,7 @@ export function ValueTable(props: { label: string; rows: Value[]; selectedId?: s
         <thead>
           <tr>
             {columns.map((name) => (
-              <th title={name}>{name}</th>
+              <Heading {...props} name={name} />
             ))}
           </tr>
         </thead>

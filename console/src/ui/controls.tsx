@@ -9,7 +9,7 @@ interface ButtonProps {
   icon?: IconName;
   /** The name of a button that has only an icon. */
   label?: string;
-  kind?: "primary" | "danger" | "quiet";
+  kind?: "primary" | "danger" | "quiet" | "active";
   disabled?: boolean;
   /** Without it, the button submits its form. */
   onClick?: () => void;
@@ -31,14 +31,14 @@ export function Button({ children, icon, label, kind, disabled, onClick }: Butto
   );
 }
 
-interface TabsProps<T> {
+interface ChoiceProps<T> {
   label: string;
   options: readonly T[];
   selected: T;
   onSelect(option: NoInfer<T>): void;
 }
 
-export function Tabs<T extends string>({ label, options, selected, onSelect }: TabsProps<T>) {
+export function Tabs<T extends string>({ label, options, selected, onSelect }: ChoiceProps<T>) {
   return (
     <div class="tabs" role="group" aria-label={label}>
       {options.map((option) => (
@@ -47,6 +47,22 @@ export function Tabs<T extends string>({ label, options, selected, onSelect }: T
         </button>
       ))}
     </div>
+  );
+}
+
+export function Select<T extends string>({ label, options, selected, onSelect }: ChoiceProps<T>) {
+  return (
+    <select
+      aria-label={label}
+      title={label}
+      onChange={(event) => onSelect(options[event.currentTarget.selectedIndex]!)}
+    >
+      {options.map((option) => (
+        <option key={option} selected={option === selected}>
+          {option}
+        </option>
+      ))}
+    </select>
   );
 }
 

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 
-import { ApiError } from "../api/client";
+import { ApiError, isCancellation, isTimeout } from "../api/client";
 import { formatLine } from "../values/format";
 import { Button } from "./controls";
 import type { Loading } from "./hooks";
@@ -30,6 +30,8 @@ function explain(error: Error): string {
   if (error.status === 403 || error.code === "permission_denied") {
     return "Your secret does not have permission to do this.";
   }
+  if (isTimeout(error)) return "The query exceeded its time limit.";
+  if (error.code === "invalid_query" && error.summary) return error.summary;
   if (error.abort !== undefined) return `The query aborted with ${formatLine(error.abort)}`;
   const failures = /^constraint failures:\n(( .*\n)+)/m.exec(error.summary)?.[1] ?? "";
   return `${error.message}\n${failures}`.trim();
@@ -39,7 +41,7 @@ export function ErrorNotice({ error, onRetry }: { error?: Error; onRetry?: () =>
   if (!error) return null;
   const text = explain(error);
   return (
-    <Notice tone="danger">
+    <Notice tone={isCancellation(error) ? "neutral" : "danger"}>
       {text.startsWith("error: ") ? <pre>{text}</pre> : <p>{text}</p>}
       {onRetry && <Button onClick={onRetry}>Try again</Button>}
     </Notice>

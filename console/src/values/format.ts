@@ -17,6 +17,9 @@ interface Notation {
   leaf(value: Value): string;
 }
 
+export const isIdentifier = (name: string) => IDENTIFIER.test(name);
+export const nameText = (name: string) => (isIdentifier(name) ? name : quote(name));
+
 export function quote(text: string): string {
   const escape = (found: string) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
   return JSON.stringify(text).replace(ALSO_ESCAPED, escape);
@@ -35,7 +38,7 @@ function referenceText({ collection, by, key }: Identity): string {
 }
 
 const FQL: Notation = {
-  name: (name) => (IDENTIFIER.test(name) ? name : quote(name)),
+  name: nameText,
   leaf(value) {
     const special = tagged(value);
     if (!special) return typeof value === "string" ? quote(value) : String(value);
@@ -94,6 +97,10 @@ function write(value: Value, notation: Notation, indent: string | null, isTop = 
 export const formatFql = (value: Value) => write(value, FQL, "", true);
 export const formatLine = (value: Value) => write(value, FQL, null);
 export const formatJson = (value: Value) => write(value, JSON_NOTATION, "", true);
+export const formatJsonLine = (value: Value) => write(value, JSON_NOTATION, null);
+
+export const countText = (count: number, noun: string) =>
+  `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
 
 /** Shorten an ISO 8601 time to whole seconds, as in "2025-03-01 12:00:00". */
 export function shortTime(text: string): string {

@@ -96,6 +96,12 @@ export function fieldsOf(value: Value | undefined): Fields {
   return special?.kind === "set" ? special.page : new Map();
 }
 
+/** Return `values` if all of them have fields, and otherwise each one in the field `value`. */
+export function asRecords(values: Value[]): Value[] {
+  const areRecords = values.every((each) => each instanceof Map || tagged(each)?.kind === "doc");
+  return areRecords ? values : values.map((each) => new Map([["value", each]]));
+}
+
 export function itemsOf(value: Value | undefined): Value[] {
   return Array.isArray(value) ? value : [];
 }

@@ -3,6 +3,8 @@
 With FAUNA_SCREENSHOTS=FOLDER, the tour saves each page in light and in dark mode.
 """
 
+import csv
+import io
 import json
 import os
 import re
@@ -13,8 +15,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Route, expect
+from playwright.sync_api import Browser, Locator, Route, expect
 
+from devcluster.paths import REPOSITORY
 from faunadb.cli.demo import load_demo
 from support.browser import Tab, chromium, console_tab
 from support.process.cluster import SECRET, MemberProcess, cluster, wait_until
@@ -24,6 +27,7 @@ pytestmark = [pytest.mark.process, needs_browser]
 
 MARKUP = '<img src="http://evil.example/x" onerror="alert(1)"><script>alert(1)</script>'
 CODE = '"}); Thing.all().forEach(.delete()); #{abort(1)} \\'
+BUILD_TIMEOUT_MS = 1_200_000
 
 
 @dataclass(frozen=True)
@@ -145,6 +149,13 @@ def test_tour_of_the_sample_database(anonymous: Tab, database: Database) -> None
     wait_until(shows_activity, "throughput and latency are above zero")
     screenshot(tab, "cluster")
 
+    tab.go_to("Manual")
+    for page in tab.table("Manual").locator("small").all_inner_texts():
+        assert (REPOSITORY / page).exists()
+    for example in filter(None, tab.table("Manual").locator("code").all_inner_texts()):
+        root.query(example)
+    screenshot(tab, "manual")
+
 
 def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) -> None:
     tab = anonymous
@@ -156,6 +167,10 @@ def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) 
     for query in (f'"{database.secret}"', '{ password: "hunter2" }', "6 * 7"):
         tab.run(query)
     tab.page.reload()
+    expect(tab.editor("Query")).to_have_text("6 * 7")
+    tab.write("Query", database.secret)
+    tab.page.reload()
+    expect(tab.button("Run")).to_be_disabled()
     tab.click("History")
     entries = tab.page.get_by_label("Query history").locator("button code")
     expect(entries).to_have_text(["6 * 7"])
@@ -172,8 +187,10 @@ def test_secret_is_kept_only_in_the_session(anonymous: Tab, database: Database) 
 def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Database) -> None:
     database.query("Array.sequence(0, 20).forEach(n => Thing.create({ n: n }))")
     tab.run(
-        "Collection.create({ name: 'Pet', fields: { nickname: { signature: 'String' } },"
-        " indexes: { search: { text: [{ field: '.nickname' }] } } })"
+        "Collection.create({ name: 'Pet', fields: { nickname: { signature: 'String' },"
+        " friend: { signature: 'Ref<Pet>?' } },"
+        " indexes: { search: { text: [{ field: '.nickname' }] },"
+        " byNickname: { terms: [{ field: '.nickname' }] } } })"
     )
     options = tab.page.get_by_role("option")
 
@@ -197,14 +214,22 @@ def test_query_editor_completes_marks_errors_and_pages(tab: Tab, database: Datab
         ("Th", "Thing"),
         ("Pet.all().fir", "first"),
         ("Pet.where(.nic", "nickname"),
+        ("Pet.all() { nic", "nickname"),
+        ("Pet.all().first() { id, friend { id }, nic", "nickname"),
+        ("Pet.all() { friend { nic", "nickname"),
+        ("Pet.all() { name: .nic", "nickname"),
+        ("Pet.all() { since: Tim", "Time"),
+        ("Pet.create({ Tim", "Time"),
         ("Pet.ups", "upsert"),
         ("Pet.search('a').grou", "groupBy"),
         ("Pet.all().groupBy(.nickname, { a: Set.aver", "average"),
         ("UUID.random().padS", "padStart"),
+        ("Pet.byNi", "byNickname"),
     ]:
         tab.write("Query", text)
         tab.page.keyboard.press("Control+Space")
         expect(options.first.locator(".cm-completionLabel")).to_have_text(first)
+    expect(options.first).to_have_text("byNickname(nickname: String) => Set<Pet>")
     screenshot(tab, "completion")
 
 
@@ -293,6 +318,396 @@ def test_documents_are_created_paged_and_deleted(tab: Tab, database: Database) -
     tab.confirm("Delete")
     expect(tab.rows("Documents")).to_have_count(1)
     assert {"@int": "51"} == database.query("Thing.all().count()")
+
+
+def open_collection(tab: Tab, name: str) -> None:
+    tab.go_to("Collections")
+    tab.follow(name)
+    expect(tab.page.get_by_role("heading", name=name)).to_be_visible()
+    expect(tab.button("Refresh")).to_be_visible()
+
+
+def set_filter(tab: Tab, field: str, condition: str, value: str = "", kind: str = "") -> None:
+    """Change the last filter, and apply it."""
+    row = tab.page.get_by_role("group", name="Filter").last
+    row.get_by_label("Field").fill(field)
+    row.get_by_label("Condition").select_option(condition)
+    if value:
+        row.get_by_label("Value").fill(value)
+    if kind:
+        row.get_by_label("Type").select_option(kind)
+    tab.click("Apply")
+
+
+def search(tab: Tab, words: str) -> None:
+    tab.page.get_by_label("Search").fill(words)
+    tab.click("Apply")
+
+
+def generated_query(tab: Tab) -> Locator:
+    return tab.page.get_by_label("Generated query")
+
+
+def expect_ids(tab: Tab, *ids: int) -> None:
+    expect(tab.rows("Documents").locator("td:first-child")).to_have_text([*map(str, ids)])
+
+
+def download(tab: Tab, kind: str) -> str:
+    tab.click("Download")
+    with tab.page.expect_download() as started:
+        tab.dialog.get_by_role("button", name=kind).click()
+    return started.value.path().read_bytes().decode("utf-8-sig")
+
+
+ITEM_TYPES = {
+    "name": "String",
+    "size": "Number?",
+    "isNew": "Boolean",
+    "made": "Time",
+    "due": "Date?",
+    "tags": "Array<String>?",
+    "owner": "Ref<Thing>?",
+    "place": '{ city: String, "post code": Int }?',
+}
+ITEMS = """
+Thing.create({ id: "7" })
+Item.create({
+  id: "1", name: "Red pen", size: 1.5, isNew: true, made: Time("2025-01-01T10:00:00Z"),
+  due: Date("2025-03-01"), tags: ["a", "b"], owner: Thing.byId("7"),
+  place: { city: "Oslo", "post code": 150 }
+})
+Item.create({ id: "2", name: "blue pens", size: 10, isNew: false, made: Time.now(), tags: ["b"] })
+Item.create({ id: "3", name: "Ink", isNew: false, made: Time("2020-01-01T00:00:00Z") })
+"""
+FILTERS = [
+    ("name", "is", "Ink", [3]),
+    ("name", "is not", "Ink", [1, 2]),
+    ("name", "contains", "PEN", [1, 2]),
+    ("name", "starts with", "red", [1]),
+    ("size", "is more than", "1.5", [2]),
+    ("size", "is at most", "0.15e1", [1]),
+    ("size", "is missing", "", [3]),
+    ("size", "is present", "", [1, 2]),
+    ("isNew", "is", "false", [2, 3]),
+    ("made", "is less than", "2025-01-01 10:00", [3]),
+    ("due", "is at least", "2025-03-01", [1]),
+    ("tags", "has the element", "b", [1, 2]),
+    ("owner", "is", "7", [1]),
+    ("id", "is more than", "1", [2, 3]),
+    ("place.post code", "is", "0150", [1]),
+    ("place.city", "is missing", "", [2, 3]),
+]
+
+
+def create_items(database: Database, *, is_declared: bool) -> None:
+    fields = {name: {"signature": each} for name, each in ITEM_TYPES.items() if is_declared}
+    database.query("Collection.create({ name: 'Item', fields: fields })", fields=fields or None)
+    database.query(ITEMS)
+
+
+@pytest.mark.parametrize("is_declared", [True, pytest.param(False, marks=pytest.mark.extended)])
+def test_every_filter_passes_type_checking_and_finds_its_documents(
+    tab: Tab, database: Database, *, is_declared: bool
+) -> None:
+    create_items(database, is_declared=is_declared)
+    open_collection(tab, "Item")
+    tab.click("Filter")
+    for field, condition, value, ids in FILTERS:
+        set_filter(tab, field, condition, value)
+        expect_ids(tab, *ids)
+
+    search(tab, "INK")
+    expect_ids(tab, 3)
+    set_filter(tab, "owner", "is", "Thing 8")
+    expect(tab.page.get_by_text("No matches")).to_be_visible()
+    set_filter(tab, "size", "is", "1) || abort(1")
+    expect(tab.alert).to_contain_text("is not a valid number for size")
+    set_filter(tab, "nmae", "is", "Ink")
+    shown = (
+        tab.alert.filter(has_text="`nmae`") if is_declared else tab.page.get_by_text("No matches")
+    )
+    expect(shown).to_be_visible()
+
+
+def test_names_and_values_in_a_selection_never_become_code(tab: Tab, database: Database) -> None:
+    texts = [CODE, "a.b", "if", "ts", "'\u202e😀\\u0041"]
+    database.query("all.forEach(s => Thing.createData(Object.fromEntries([[s, s]])))", all=texts)
+    open_collection(tab, "Thing")
+    search(tab, CODE)
+    expect(tab.rows("Documents")).to_have_count(1)
+    tab.click(f"Sort by {CODE}")
+    search(tab, "")
+    tab.click("Filter")
+    for text in reversed(texts):
+        set_filter(tab, "data.ts" if text == "ts" else text, "is", text)
+        expect(tab.rows("Documents")).to_contain_text([text])
+        expect(tab.rows("Documents")).to_have_count(1)
+
+    tab.click("Open in editor")
+    tab.click("Run")
+    expect(tab.rows("Result")).to_contain_text([CODE])
+    assert {"@int": "5"} == database.query("Thing.all().count()")
+
+
+def test_search_and_sort_use_indexes_and_open_in_the_editor(tab: Tab, database: Database) -> None:
+    create_items(database, is_declared=True)
+    database.query(
+        "Item.definition.update({ computed_fields: { code: { body: 'x => x.name.slice(0, 1)' } },"
+        " indexes: { words: { text: [{ field: '.name' }] },"
+        " byName: { values: [{ field: '.name' }] },"
+        " byCode: { terms: [{ field: '.code' }] }, bySize: { values: [{ field: '.size' }] } } })"
+    )
+    open_collection(tab, "Item")
+    for column, query, ids in [
+        ("id", "Item.all()", [1, 2, 3]),
+        ("id", "Item.all().reverse()", [3, 2, 1]),
+        ("name", "Item.byName()", [2, 3, 1]),
+        ("name", "Item.byName().reverse()", [1, 3, 2]),
+        ("name", "Item.all()", [1, 2, 3]),
+        ("made", "Item.all() .order(.made)", [3, 1, 2]),
+    ]:
+        tab.click(f"Sort by {column}")
+        expect(generated_query(tab)).to_have_text(query)
+        expect_ids(tab, *ids)
+    search(tab, "pe")
+    expect(generated_query(tab)).to_contain_text('Item.words("pe", { prefix: true })')
+    expect_ids(tab, 1, 2)
+    search(tab, "")
+    tab.click("Filter")
+    set_filter(tab, "code", "is", "I")
+    expect(generated_query(tab)).to_contain_text('Item.byCode("I")')
+    expect_ids(tab, 3)
+    tab.click("Clear the sort")
+    set_filter(tab, "size", "is at least", "2")
+
+    tab.click("Open in editor")
+    tab.click("Run and explain")
+    expect(tab.rows("Plan")).to_contain_text(["indexItembySize"])
+    tab.go_to("Collections")
+    tab.follow("Item")
+    expect_ids(tab, 2)
+
+
+def test_slow_query_can_be_cancelled_and_names_its_index(tab: Tab, database: Database) -> None:
+    def intercept(route: Route) -> None:
+        query = route.request.post_data_json["query"]
+        if ".order(" in query:
+            route.fulfill(status=440, json={"error": {"code": "time_out", "message": "Timeout"}})
+        elif not query.endswith(".count()") and ".where(" not in query:
+            route.continue_()
+
+    database.query("Set.sequence(0, 200).forEach(n => Thing.create({ n: n, odd: n % 2 == 1 }))")
+    tab.page.route("**/query/1", intercept)
+    open_collection(tab, "Thing")
+    expect(tab.rows("Documents")).to_have_count(50)
+    with tab.page.expect_event("requestfailed"):
+        tab.click("Stop counting")
+    expect(tab.button("Count all")).to_be_visible()
+    tab.click("Sort by n")
+    expect(tab.alert).to_contain_text("exceeded its time limit")
+    expect(tab.page.get_by_text("index byN { values [.n] }")).to_be_visible()
+    tab.click("Clear the sort")
+    tab.click("Filter")
+    set_filter(tab, "odd", "is", "true")
+    with tab.page.expect_event("requestfailed", lambda sent: ".where(" in sent.post_data):
+        tab.click("Cancel")
+    expect(tab.page.get_by_text("index byOdd { terms [.odd] }")).to_be_visible()
+    screenshot(tab, "advice")
+
+    tab.click("Open in editor")
+    tab.click("Run")
+    tab.click("Cancel")
+    expect(tab.page.get_by_text("If it writes, it may have been applied")).to_be_visible()
+    tab.go_to("Collections")
+    tab.click("Cancel")
+    tab.page.unroute("**/query/1")
+    tab.click("Create the index")
+    tab.confirm("Create")
+    expect(tab.rows("Indexes")).to_have_text(["index byOdd { terms [.odd] }complete"])
+    tab.click("Documents")
+    expect_count(tab, 100)
+
+
+def test_index_view_follows_a_build(tab: Tab, database: Database) -> None:
+    def still_building(route: Route) -> None:
+        body = route.fetch().json()
+        body["indexes"][0] |= {"status": "building", "documents_indexed": 1}
+        route.fulfill(json=body)
+
+    database.query("Thing.definition.update({ constraints: [{ unique: ['.n'] }] })")
+    database.query("Set.sequence(0, 3).forEach(n => Thing.create({ n: n }))")
+    open_collection(tab, "Thing")
+    tab.page.route("**/schema/1/indexes", still_building)
+    tab.click("Indexes")
+    expect(tab.rows("Indexes")).to_have_text(["unique [.n]building1 of 3 documents"])
+    tab.page.unroute_all(behavior="wait")
+    expect(tab.rows("Indexes")).to_have_text(["unique [.n]complete"])
+
+
+def test_download_has_all_pages_and_no_formulas(tab: Tab, database: Database) -> None:
+    formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "\r=1", " =1", "\uff1d1"]
+    texts = [*formulas, 'a,"b"\nç', *["plain"] * 50]
+    database.query("texts.forEach(text => Thing.create({ '=text': text, n: -1 }))", texts=texts)
+    open_collection(tab, "Thing")
+
+    rows = list(csv.DictReader(io.StringIO(download(tab, "CSV"), newline="")))
+    expect(tab.dialog).to_contain_text("Saved 59 rows as Thing.csv")
+    screenshot(tab, "download")
+    tab.confirm("Close")
+    assert [f"'{text}" if text in formulas else text for text in texts] == [
+        row["'=text"] for row in rows
+    ]
+    assert {"-1"} == {row["n"] for row in rows}
+
+    tab.go_to("Query")
+    tab.run('Thing.create({}).id; Thing.all().map(.["=text"])')
+    assert [*texts, None] == json.loads(download(tab, "JSON"))
+    assert {"@int": "60"} == database.query("Thing.all().count()")
+
+
+def test_query_runs_as_a_role_or_a_user(tab: Tab, database: Database) -> None:
+    def run_as(choice: str) -> None:
+        tab.page.get_by_role("button", name=re.compile("^(Run as|As )")).click()
+        tab.dialog.get_by_label("Role or user").select_option(choice)
+
+    database.query(
+        "Set.sequence(1, 41).forEach(n => Thing.create({ id: ID(n), n: n }));"
+        "Role.create({ name: 'even', privileges: [{ resource: 'Thing',"
+        "  actions: { read: 'thing => thing.n % 2 == 0' } }] });"
+        "Role.create({ name: 'own', membership: [{ resource: 'Thing' }], privileges: [{"
+        "  resource: 'Thing', actions: { read: 'thing => thing == Query.identity()' } }] })"
+    )
+    run_as("even")
+    tab.confirm("Apply")
+    tab.run("Thing.all().map(.n)")
+    tab.click("Load more")
+    expect(tab.rows("Result")).to_have_text([str(n) for n in range(2, 41, 2)])
+
+    run_as("A user")
+    tab.dialog.get_by_label("Collection").fill("Missing")
+    tab.dialog.get_by_label("Document ID").fill("7")
+    tab.click("Apply")
+    expect(tab.alert).to_contain_text("Check that the role or the document exists")
+    tab.dialog.get_by_label("Collection").fill("Thing")
+    screenshot(tab, "run-as")
+    tab.confirm("Apply")
+    tab.page.reload()
+    expect(tab.button("As Thing 7")).to_be_visible()
+    tab.click("Run")
+    expect(tab.rows("Result")).to_have_text(["7"])
+
+    run_as("Your own secret")
+    tab.confirm("Apply")
+    tab.run("Thing.all().count()")
+    expect(tab.rows("Result")).to_have_text(["40"])
+
+
+def test_template_of_a_new_document_is_valid(tab: Tab, database: Database) -> None:
+    required = [
+        *("String", "Int", "Long", "Double", "Number", "Boolean", "Time", "Date", "Bytes"),
+        *("Array<Int | String>", '"a | b" | "c"', "[Int, String]", "1 | 2"),
+        '{ a: Int, "b, c": { d: Time }, e: String?, *: Any }',
+    ]
+    fields = {f"f{number}": {"signature": each} for number, each in enumerate(required)}
+    fields |= {"owner": {"signature": "Ref<Thing>?"}, "stock": {"signature": "Int", "default": "7"}}
+    database.query("Collection.create({ name: 'Item', fields: fields })", fields=fields)
+    open_collection(tab, "Item")
+
+    tab.click("New document")
+    expect(tab.editor("Document fields")).to_contain_text('// owner: Thing.byId(""),')
+    screenshot(tab, "template")
+    tab.click("Create")
+
+    expect(tab.rows("Documents")).to_have_count(1)
+    assert [{"@int": "7"}, "a | b"] == database.query(
+        "let i = Item.all().first()!; [i.stock, i.f10]"
+    )
+
+
+def test_phone_gives_the_content_the_whole_width(tab: Tab, database: Database) -> None:
+    create_items(database, is_declared=True)
+    tab.page.set_viewport_size({"width": 390, "height": 760})
+    open_collection(tab, "Item")
+    tab.click("Filter")
+    set_filter(tab, "size", "is at least", "1")
+    expect_ids(tab, 1, 2)
+    expect(tab.table("Documents").locator("..")).to_have_js_property("clientWidth", 390)
+    screenshot(tab, "phone-documents")
+
+    tab.click("Open in editor")
+    tab.click("Run")
+    figures = tab.page.get_by_role("status").locator("span")
+    expect(figures).to_have_count(4)
+    assert 1 == len(set(figures.evaluate_all("all => all.map(each => each.offsetTop)")))
+    for title in ("Query", "Schema", "Keys and roles", "Databases", "Manual"):
+        tab.go_to(title)
+        expect(tab.page.get_by_role("progressbar")).to_have_count(0)
+        expect(tab.page.get_by_role("main")).to_have_js_property("scrollWidth", 390)
+        screenshot(tab, f"phone-{title.split()[0].lower()}")
+
+
+@pytest.mark.extended
+def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browser) -> None:
+    count, batch = int(os.environ.get("FAUNA_CONSOLE_DOCUMENTS", "1000000")), 10_000
+    with cluster(1) as members, console_tab(browser, members[1].address.endpoint) as tab:
+        database = new_database(members[1])
+        for start in range(0, count, batch):
+            database.query(
+                f"Set.sequence({start}, {start + batch}).forEach(n =>"
+                " Thing.create({ id: ID(n), n: n, group: n % 100, title: 'Ticket #{n}' }))"
+            )
+        tab.sign_in(database.secret)
+        open_collection(tab, "Thing")
+        expect_ids(tab, *range(50))
+        expect_count(tab, count)
+        assert 100_000 == len(json.loads(download(tab, "JSON")))
+        expect(tab.dialog).to_contain_text("exceed the limit")
+        tab.confirm("Close")
+
+        search(tab, f"ticket {count - 1}")
+        expect_ids(tab, count - 1)
+        search(tab, "")
+        tab.click("Filter")
+        set_filter(tab, "group", "is", "7")
+        expect_ids(tab, *range(7, 5000, 100))
+        expect_count(tab, count // 100)
+        tab.click("Sort by n")
+        newest = range(count - 93, 0, -100)
+        expect_ids(tab, *range(7, 5000, 100))
+        tab.click("Sort by n")
+        expect_ids(tab, *newest[:50])
+
+        # The server ends the same query for real if it gets 1 ms.
+        hurried = {"x-query-timeout-ms": "1"}
+        tab.page.route(
+            "**/query/1",
+            lambda route: route.continue_(headers=route.request.headers | hurried),
+            times=1,
+        )
+        tab.click("Next")
+        expect(tab.alert).to_contain_text("exceeded its time limit")
+        tab.click("Create the index")
+        tab.confirm("Create")
+        progress = re.compile(rf"building[1-9][\d,]* of {count:,} documents")
+        expect(tab.rows("Indexes")).to_contain_text([progress])
+        screenshot(tab, "indexes")
+        expect(tab.rows("Indexes")).to_contain_text(["complete"], timeout=BUILD_TIMEOUT_MS)
+
+        tab.click("Documents")
+        tab.click("Next")
+        expect_ids(tab, *newest[50:100])
+        screenshot(tab, "large")
+        tab.click("Open in editor")
+        tab.click("Run and explain")
+        expect(tab.rows("Plan").last).to_contain_text("indexThingbyGroupN")
+
+
+def expect_count(tab: Tab, count: int) -> None:
+    counted = tab.page.get_by_label("Position").get_by_text(f"{count:,} documents")
+    expect(counted.or_(tab.button("Count all"))).to_be_visible()
+    if not counted.is_visible():
+        tab.click("Count all")
+    expect(counted).to_be_visible()
 
 
 def test_hostile_content_is_shown_as_text(tab: Tab, database: Database) -> None:
@@ -455,7 +870,7 @@ def test_console_stays_usable_through_a_failover(browser: Browser) -> None:
         members.move_leadership(old_leader)
 
         old_leader.kill()
-        expect(rows.filter(has_text=old_leader.address.name)).to_contain_text("Unreachable")
+        expect(rows.filter(has_text="member 1")).to_contain_text("Unreachable")
         expect(rows.filter(has_text="leader")).to_contain_text(["Up"])
         screenshot(watcher, "failover")
         watcher.go_to("Query")

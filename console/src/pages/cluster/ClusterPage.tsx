@@ -31,8 +31,13 @@ function duration(seconds: number): string {
     : `${Math.floor(seconds / 86_400)} days`;
 }
 
-/** Shorten a peer address: a pod's DNS name to its first label. An IP address stays as it is. */
-const shortName = ({ name }: Member) => (/^[a-z]/i.test(name) ? name.split(/[.:]/)[0] : name);
+const hostOf = ({ name }: Member) => name.replace(/:\d+$/, "");
+
+/** Name a member as its pod or its machine is named, or else as the commands and the logs do. */
+function shortName(member: Member): string {
+  const label = hostOf(member).split(".")[0]!;
+  return /^[a-z]/i.test(label) && label !== "localhost" ? label : `member ${member.id}`;
+}
 
 function stateOf({ report, connected }: Member): [Tone, string] {
   if (!report) return connected ? ["warning", "Not responding"] : ["danger", "Unreachable"];
@@ -85,13 +90,14 @@ function Tile({
 
 function Summary({ status, sample }: { status: Status; sample?: Sample }) {
   const leader = status.members.find((member) => member.id === status.leader);
+  const serving = status.members.find((member) => member.id === status.member_id);
   const up = status.members.filter((member) => member.report).length;
   return (
     <div class="tiles">
       <Tile label="Leader" note={`Term ${status.term}`}>
         {leader ? shortName(leader) : <span class="bad">None</span>}
       </Tile>
-      <Tile label="Members up" note={`As seen by member ${status.member_id}`}>
+      <Tile label="Members up" note={serving ? `As seen by ${shortName(serving)}` : ""}>
         <span class={up < status.members.length ? "bad" : ""}>
           {up} of {status.members.length}
         </span>
@@ -126,11 +132,19 @@ function Members({ status }: { status: Status }) {
       <table aria-label="Members">
         <thead>
           <tr>
-            {["ID", "Name", "Role", "State", "Replication lag", "Disk", "Uptime", "Version"].map(
-              (name) => (
-                <th>{name}</th>
-              ),
-            )}
+            {[
+              "Name",
+              "ID",
+              "Host",
+              "Role",
+              "State",
+              "Replication lag",
+              "Disk",
+              "Uptime",
+              "Version",
+            ].map((name) => (
+              <th>{name}</th>
+            ))}
           </tr>
         </thead>
         <tbody>
@@ -139,8 +153,9 @@ function Members({ status }: { status: Status }) {
             const [tone, state] = stateOf(member);
             return (
               <tr key={id}>
+                <td>{shortName(member)}</td>
                 <td>{id}</td>
-                <td title={member.name}>{shortName(member)}</td>
+                <td title={`Peer address ${member.name}`}>{hostOf(member)}</td>
                 <td>
                   <Badge tone={role === "leader" ? "info" : "neutral"}>{role}</Badge>
                 </td>

@@ -13,9 +13,10 @@ import { Empty, Loaded } from "../../ui/states";
 import type { PageProps } from "../page";
 import { DocumentList } from "./DocumentList";
 import { DocumentPanel, NewDocumentPanel } from "./DocumentPanel";
+import { Indexes } from "./Indexes";
 import { LiveEvents } from "./LiveEvents";
 
-const VIEWS = ["Documents", "Live events"] as const;
+const VIEWS = ["Documents", "Indexes", "Live events"] as const;
 const NEW_DOCUMENT = "new"; // in place of an ID, which is a number
 
 export function DataPage({ client, parts }: PageProps) {
@@ -118,20 +119,22 @@ function Collection({
               onInput={(event) => setSought(event.currentTarget.value.trim())}
             />
           </Form>
-          <Button icon="plus" onClick={() => open(NEW_DOCUMENT)}>
-            New document
+          <Button icon="plus" label="New document" onClick={() => open(NEW_DOCUMENT)}>
+            {!id && "New document"}
           </Button>
         </div>
-        {view === "Documents" ? (
+        {view === "Documents" && (
           <DocumentList
             client={client}
             collection={collection}
             selectedId={id}
             revision={revision}
+            onRefresh={refresh}
+            onIndexCreated={() => setView("Indexes")}
           />
-        ) : (
-          <LiveEvents client={client} collection={collection} />
         )}
+        {view === "Indexes" && <Indexes client={client} collection={collection} />}
+        {view === "Live events" && <LiveEvents client={client} collection={collection} />}
       </div>
       {id === NEW_DOCUMENT ? (
         <NewDocumentPanel

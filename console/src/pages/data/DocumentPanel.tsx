@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 
+import { readDefinitions } from "../../api/browse";
 import type { Client } from "../../api/client";
 import {
   createDocument,
@@ -13,6 +14,7 @@ import {
   type Address,
   type Version,
 } from "../../api/documents";
+import { documentTemplate } from "../../browse/fields";
 import { Editor } from "../../editor/Editor";
 import { Button, Tabs } from "../../ui/controls";
 import { Dialog } from "../../ui/Dialog";
@@ -23,7 +25,6 @@ import { ParseError, parseFields } from "../../values/parse";
 import { DocumentHistory, VersionDiff } from "./DocumentHistory";
 
 const VIEWS = ["Fields", "History"] as const;
-const EMPTY_DOCUMENT = "{\n  \n}";
 const CHANGED = "This document has changed since you opened it.";
 
 function Panel(props: { title: string; onClose(): void; children: ComponentChildren }) {
@@ -71,8 +72,21 @@ interface NewProps {
   onClose(): void;
 }
 
-export function NewDocumentPanel({ client, collection, onCreated, onClose }: NewProps) {
-  const [text = EMPTY_DOCUMENT, setText] = useDraft<string>(`new ${client.path} ${collection}`);
+export function NewDocumentPanel(props: NewProps) {
+  const { client, collection, onClose } = props;
+  const template = useLoad(
+    async () => documentTemplate((await readDefinitions(client, collection)).stored),
+    [],
+  );
+  return (
+    <Panel title="New document" onClose={onClose}>
+      <Loaded state={template}>{(text) => <NewFields {...props} template={text} />}</Loaded>
+    </Panel>
+  );
+}
+
+function NewFields({ client, collection, onCreated, template }: NewProps & { template: string }) {
+  const [text = template, setText] = useDraft<string>(`new ${client.path} ${collection}`);
   const { start, isBusy, error } = useAction();
   const create = (fields: string) =>
     start(async () => {
@@ -81,7 +95,7 @@ export function NewDocumentPanel({ client, collection, onCreated, onClose }: New
       onCreated(id);
     });
   return (
-    <Panel title="New document" onClose={onClose}>
+    <>
       <FieldsEditor text={text} onChange={setText} onSubmit={create} error={error} focusAt={4} />
       <ErrorNotice error={error} />
       <div class="toolbar bottom">
@@ -92,7 +106,7 @@ export function NewDocumentPanel({ client, collection, onCreated, onClose }: New
           Create
         </Button>
       </div>
-    </Panel>
+    </>
   );
 }
 

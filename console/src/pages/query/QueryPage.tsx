@@ -2,7 +2,7 @@
 
 import { useRef, useState } from "preact/hooks";
 
-import { ApiError, type QueryResult } from "../../api/client";
+import { ApiError, type Client, type QueryResult } from "../../api/client";
 import { completeFrom, readEnvironment, type Environment } from "../../editor/completion";
 import { Editor } from "../../editor/Editor";
 import { findProblems } from "../../editor/problems";
@@ -11,19 +11,24 @@ import { useAction, useDraft, useLoad } from "../../ui/hooks";
 import { Empty, ErrorNotice, Notice, Spinner } from "../../ui/states";
 import { formatLine, moduleText } from "../../values/format";
 import type { PageProps } from "../page";
+import { useQueryDraft } from "./draft";
 import { addToHistory } from "./history";
 import { HistoryPanel } from "./HistoryPanel";
 import { Result } from "./Result";
+import { RunAs } from "./RunAs";
 
 const EXAMPLES_MAX = 4;
 const RUN_KEYS = /Mac|iPhone|iPad/.test(navigator.userAgent) ? "⌘ Enter" : "Ctrl Enter";
 
 export function QueryPage({ client }: PageProps) {
-  const [text = "", setText] = useDraft<string>(`query ${client.path}`);
-  const [result, setResult] = useDraft<QueryResult>(`result ${client.path}`);
+  const [{ text, scope }, changeDraft] = useQueryDraft(client);
+  // Further pages of a result are read with the privileges that it was read with.
+  const [last, setLast] = useDraft<{ client: Client; result: QueryResult }>(
+    `result ${client.path}`,
+  );
   const [hasHistory, setHistory] = useDraft<boolean>("history panel");
   const [sent, setSent] = useState("");
-  const { start, isBusy, error } = useAction();
+  const { start, cancel, isBusy, error } = useAction();
   const [environment, setEnvironment] = useState(() => readEnvironment(client));
   const loaded = useLoad(() => environment, [environment]);
   const latest = useRef({ text, environment });
@@ -31,19 +36,20 @@ export function QueryPage({ client }: PageProps) {
 
   function change(next: string) {
     latest.current.text = next; // the shortcut can arrive before the next render
-    setText(next);
+    changeDraft({ text: next });
   }
 
   function run(headers = {}) {
     const query = latest.current.text;
     if (!query.trim()) return;
-    start(async () => {
+    start(async (signal) => {
       setSent(query);
-      setResult(undefined);
+      setLast(undefined);
       addToHistory(client, query);
-      const outcome = await client.run(query, {}, headers);
-      setResult(outcome);
-      if (outcome.stats.write_ops > 0) setEnvironment(readEnvironment(client));
+      const scoped = client.as(scope);
+      const result = await scoped.run(query, {}, headers, signal);
+      setLast({ client: scoped, result });
+      if (result.stats.write_ops > 0) setEnvironment(readEnvironment(client));
     });
   }
 
@@ -57,6 +63,7 @@ export function QueryPage({ client }: PageProps) {
           <Button kind="quiet" icon="clock" onClick={() => setHistory(!hasHistory)}>
             History
           </Button>
+          <RunAs client={client} scope={scope} onChange={(next) => changeDraft({ scope: next })} />
           <Button disabled={!canRun} onClick={() => run({ "x-explain": "true" })}>
             Run and explain
           </Button>
@@ -77,10 +84,19 @@ export function QueryPage({ client }: PageProps) {
           />
         </div>
         <section class="stack" aria-label="Output">
-          {isBusy && <Spinner />}
+          {isBusy && (
+            <>
+              <Spinner />
+              <div class="toolbar bottom">
+                <Button kind="quiet" icon="close" onClick={cancel}>
+                  Cancel
+                </Button>
+              </div>
+            </>
+          )}
           {error && <Failure error={error} />}
-          {!isBusy && result && <Result client={client} result={result} />}
-          {!isBusy && !error && !result && <Examples environment={loaded.data} onSelect={change} />}
+          {!isBusy && last && <Result {...last} />}
+          {!isBusy && !error && !last && <Examples environment={loaded.data} onSelect={change} />}
         </section>
       </div>
       {hasHistory && <HistoryPanel onSelect={change} />}

@@ -6,16 +6,14 @@ import type { Client, Plan, QueryResult } from "../../api/client";
 import { nextPage } from "../../api/documents";
 import { Editor } from "../../editor/Editor";
 import { Button, Tabs } from "../../ui/controls";
+import { Download } from "../../ui/Download";
 import { useAction, useDraft } from "../../ui/hooks";
 import { Empty, ErrorNotice, Notice } from "../../ui/states";
 import { ValueTable } from "../../ui/ValueTable";
-import { formatJson } from "../../values/format";
+import { countText, formatJson } from "../../values/format";
 import { pageOf, type Page, type Value } from "../../values/value";
 
 type View = "Table" | "JSON" | "Plan";
-
-const count = (number: number, noun: string) =>
-  `${number.toLocaleString()} ${noun}${number === 1 ? "" : "s"}`;
 
 function valueOf({ items, after }: Page): Value {
   const fields = new Map<string, Value>([["data", items]]);
@@ -67,12 +65,17 @@ export function Result({ client, result }: { client: Client; result: QueryResult
     <>
       <div class="toolbar">
         <Tabs label="Result format" options={views} selected={view} onSelect={select} />
-        <span class="stats" role="status">
-          {list && <span>{count(list.length, "row")}</span>}
+        <span class="stats long" role="status">
+          {list && <span>{countText(list.length, "row")}</span>}
           <span>{stats.query_time_ms} ms</span>
-          <span>{count(stats.read_ops, "read op")}</span>
-          <span>{count(stats.write_ops, "write op")}</span>
+          <span>{countText(stats.read_ops, "read op")}</span>
+          <span>{countText(stats.write_ops, "write op")}</span>
         </span>
+        <Download
+          client={client}
+          name="result"
+          source={page ?? { items: list ?? [data], after: "" }}
+        />
         {page?.after && (
           <Button disabled={more.isBusy} onClick={() => more.start(() => loadMore(page))}>
             Load more

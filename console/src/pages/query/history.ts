@@ -23,10 +23,14 @@ export function readHistory(): Entry[] {
   }
 }
 
-/** Record a query, unless it may contain a secret or a password. */
+/** Return whether a query is short enough to store, and seems to have no secret or password. */
+export function mayBeStored(client: Client, query: string): boolean {
+  if (query.length > QUERY_CHARACTERS_MAX) return false;
+  return !client.isSecretIn(query) && !CONFIDENTIAL.test(query);
+}
+
 export function addToHistory(client: Client, query: string): void {
-  if (query.length > QUERY_CHARACTERS_MAX) return;
-  if (client.isSecretIn(query) || CONFIDENTIAL.test(query)) return;
+  if (!mayBeStored(client, query)) return;
   const database = client.path.join("/");
   const others = readHistory().filter((each) => each.query !== query || each.database !== database);
   const entries = [{ query, database, timeMs: Date.now() }, ...others];
