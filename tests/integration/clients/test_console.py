@@ -654,7 +654,7 @@ def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browse
         for start in range(0, count, batch):
             database.query(
                 f"Set.sequence({start}, {start + batch}).forEach(n =>"
-                " Thing.create({ id: ID(n), n: n, group: n % 100, title: 'Ticket #{n}' }))"
+                " Thing.create({ id: ID(n), n: n, group: n % 100, title: 'Ticket ' + n }))"
             )
         tab.sign_in(database.secret)
         open_collection(tab, "Thing")
