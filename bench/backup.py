@@ -23,8 +23,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from bench import load
-from bench.throughput import cpu_s, writes
+from bench.throughput import writes
 
+from faunadb.server.process.system import cpu_time_s
 from support.process.cluster import DIE_WITH_PARENT, PROGRAM, Cluster, cluster
 
 DOCUMENT_BYTES = 1024
@@ -82,11 +83,11 @@ def main() -> None:
 def measure(members: Cluster) -> tuple[load.LoadResult, float]:
     """Run the write load on the leader and return the result and its CPU time per write in µs."""
     leader = members.leader()
-    before = cpu_s(leader)
+    before = cpu_time_s(leader.pid)
     addresses = [(leader.address.host, leader.address.client_port)]
     result = load.run(addresses, CLIENTS, writes, SECONDS)
     requests = result.per_second * (SECONDS + load.WARMUP_S)
-    return result, (cpu_s(leader) - before) * 1e6 / requests
+    return result, (cpu_time_s(leader.pid) - before) * 1e6 / requests
 
 
 def fill(members: Cluster, mib: int) -> None:

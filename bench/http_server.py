@@ -10,10 +10,8 @@ import argparse
 import asyncio
 import json
 import multiprocessing
-import os
 import sys
 import time
-from pathlib import Path
 from typing import Any, cast
 
 import h2.config
@@ -26,6 +24,7 @@ from faunadb.api.ports import PingScope
 from faunadb.api.transport.server import HttpServer
 from faunadb.model.codec import QueryResponse
 from faunadb.node.requests import Query, Reply
+from faunadb.server.process.system import cpu_time_s
 
 BODY = b'{"query":{"fql":["Person.byId(",{"value":"101"},")"]},"arguments":{}}'
 RESPONSE = QueryResponse(200, b'{"@int":"42"}', "", 1_700_000_000_000_000, 1)
@@ -119,12 +118,6 @@ class Http2Load(asyncio.Protocol):
         self._transport.write(self._h2.data_to_send())
 
 
-def cpu_s(pid: int) -> float:
-    """Return the CPU time that a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 async def load(
     kind: type[Http1Load | Http2Load], port: int, pid: int, options: argparse.Namespace
 ) -> tuple[float, float]:
@@ -135,10 +128,14 @@ async def load(
         _, client = await loop.create_connection(lambda: kind(options.pipeline), "127.0.0.1", port)
         clients.append(client)
     await asyncio.sleep(0.5)
-    before, start_s, cpu_before_s = sum(c.responses for c in clients), time.monotonic(), cpu_s(pid)
+    before, start_s, cpu_before_s = (
+        sum(c.responses for c in clients),
+        time.monotonic(),
+        cpu_time_s(pid),
+    )
     await asyncio.sleep(options.seconds)
     responses = sum(c.responses for c in clients) - before
-    cpu_us = (cpu_s(pid) - cpu_before_s) * 1e6 / max(1, responses)
+    cpu_us = (cpu_time_s(pid) - cpu_before_s) * 1e6 / max(1, responses)
     return responses / (time.monotonic() - start_s), cpu_us
 
 

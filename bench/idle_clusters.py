@@ -28,6 +28,7 @@ from typing import Any
 
 from bench import calibrate
 
+from faunadb.server.process.system import cpu_time_s
 from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
 from support.k8s.fake_admin_api import FakeAdminApi, fake_admin_api
 from support.k8s.fake_cluster import NAME, resource
@@ -117,7 +118,7 @@ async def measure(
         audit_offset, buckets_before, cpu_s = (
             bare.audit_log_bytes,
             reconcile_buckets(port),
-            process_cpu_s(pid),
+            cpu_time_s(pid),
         )
         memory = []
         start_s = time.monotonic()
@@ -126,7 +127,7 @@ async def measure(
             memory.append(resident_mib(pid))
         elapsed_s = time.monotonic() - start_s
         api_calls = await asyncio.to_thread(bare.calls, audit_offset)
-        buckets, used_s = reconcile_buckets(port) - buckets_before, process_cpu_s(pid) - cpu_s
+        buckets, used_s = reconcile_buckets(port) - buckets_before, cpu_time_s(pid) - cpu_s
         machine = calibrate.measure(bare.folder)
     figures = {
         "resident_mib": round(max(memory), 1),
@@ -180,12 +181,6 @@ def resident_mib(pid: int) -> float:
     match = re.search(r"VmRSS:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())
     assert match is not None
     return int(match[1]) / 1024
-
-
-def process_cpu_s(pid: int) -> float:
-    """Return the CPU time that a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / 100
 
 
 def reconcile_buckets(port: int) -> Counter[float]:

@@ -13,22 +13,15 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+from bench.compare.measure import cpu_s
+
 from support.process.cluster import Cluster, cluster
 
 SETTLE_S = 10.0  # the leader starts a worker, and the first scrub ends
 
 
-def cpu_time_s(pid: int) -> float:
-    """Return the CPU time of the running threads of a process and of its descendants."""
-    total_s = 0.0
-    for task in Path(f"/proc/{pid}/task").iterdir():
-        total_s += int((task / "schedstat").read_text().split()[0]) / 1e9
-        total_s += sum(cpu_time_s(int(child)) for child in (task / "children").read_text().split())
-    return total_s
-
-
 def cpu_times_s(members: Cluster) -> list[float]:
-    return [cpu_time_s(member.pid) for member in members.members]
+    return [cpu_s(member.pid) for member in members.members]
 
 
 def main() -> None:

@@ -26,6 +26,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
+from bench.compare.measure import cpu_s
 from fauna import fql
 from fauna.client import Client
 from fauna.encoding import FaunaEncoder
@@ -105,30 +106,21 @@ def measure(members: Cluster, count: int, load: Load) -> dict[str, float]:
     leader = members.leader()
     term, cpu_before_s, start_s = leader.status()["term"], cluster_cpu_s(members), time.monotonic()
     usage = load(leader.address.endpoint)
-    seconds, cpu_s = time.monotonic() - start_s, cluster_cpu_s(members) - cpu_before_s
+    seconds, used_s = time.monotonic() - start_s, cluster_cpu_s(members) - cpu_before_s
     counts = (f"Order.byStatus('{status}').count()" for status in STATUSES)
     assert count == sum(members.leader().query(text, 120).data for text in counts)
     return {
         "documents": count,
         "seconds": round(seconds, 1),
         "documents_per_s": round(count / seconds),
-        "cluster_cpu_s": round(cpu_s, 2),
+        "cluster_cpu_s": round(used_s, 2),
         **usage,
         "elections": members.leader().status()["term"] - term,
     }
 
 
 def cluster_cpu_s(members: Cluster) -> float:
-    """Return the CPU time of the members and their workers, including those that have ended."""
-    parents, ticks = {str(member.pid) for member in members.members}, 0
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            fields = path.read_text().rpartition(")")[2].split()
-        except OSError:
-            continue
-        if path.parent.name in parents or fields[1] in parents:
-            ticks += sum(map(int, fields[11:15]))
-    return ticks / os.sysconf("SC_CLK_TCK")
+    return sum(cpu_s(member.pid) for member in members.members)
 
 
 def run_importer(folder: Path, endpoint: str) -> dict[str, float]:

@@ -32,7 +32,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -57,7 +57,7 @@ from support.process.cluster import (
     serve_arguments,
     wait_until,
 )
-from support.process.memory_limit import Limit, memory_limit
+from support.process.memory_limit import Limit, drop_from_page_cache, memory_limit
 from support.texts import incompressible_text
 
 RESULT = Path(__file__).parent / "results" / "large-member.json"
@@ -132,7 +132,7 @@ class Benchmark:
         members = [self._member(number) for number in self._layout.member_ids]
         self._members = Cluster(members, folder, self._layout.cluster_id)
         for member in members:
-            drop_from_page_cache(member.data_dir)  # cached pages would not count against the limit
+            drop_from_page_cache(member.data_dir)
             member.start()
         self._poll(lambda: all(member.status() for member in members))
 
@@ -371,13 +371,6 @@ def count_missing(member: MemberProcess, numbers: Sequence[int]) -> int:
         body = json.dumps({"query": query, "arguments": {"ids": ids}}).encode()
         missing += member.post(body, TIMEOUT_S, LONG_QUERY).data
     return missing
-
-
-def drop_from_page_cache(folder: Path) -> None:
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError, IsADirectoryError), path.open("rb") as file:
-            os.fsync(file.fileno())  # dirty pages would stay
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def written_bytes(folder: Path) -> int:

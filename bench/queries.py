@@ -30,7 +30,7 @@ from bench.compare import results
 from bench.compare.measure import cpu_s
 
 from support.process.cluster import SECRET, Cluster, MemberProcess, cluster
-from support.process.memory_limit import memory_limit
+from support.process.memory_limit import drop_from_page_cache, memory_limit
 
 RESULT = Path(__file__).parent / "results" / "queries.json"
 MEMORY_BYTES = 1 << 30
@@ -130,10 +130,7 @@ def measure_all(members: Cluster, options: argparse.Namespace) -> bool:
     (member,) = members.members
     member.signal(signal.SIGTERM)
     member.exit_code(LOAD_TIMEOUT_S)
-    for path in filter(Path.is_file, member.data_dir.rglob("*")):
-        with path.open("rb") as file:  # Cached pages would not count toward the memory limit.
-            os.fsync(file.fileno())
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    drop_from_page_cache(member.data_dir)
     member.start()
     write(members.leader(), {"query": "Set.sequence(0, 10000).count()"})  # Start a worker.
     queries: dict[str, Any] = {}

@@ -24,6 +24,7 @@ from typing import Any
 
 from bench import calibrate, load
 
+from faunadb.server.process.system import cpu_time_s
 from support.process.cluster import (
     CONNECTION_ERRORS,
     DIE_WITH_PARENT,
@@ -135,11 +136,12 @@ def run(members: Cluster, name: str, clients: int, target: str, seconds: float) 
     leader = members.leader()
     targets = members.members if target == "all members" else [leader]
     addresses = [(m.address.host, m.address.client_port) for m in targets]
-    before = {m.address.id: cpu_s(m) for m in members.members}
+    before = {m.address.id: cpu_time_s(m.pid) for m in members.members}
     result = load.run(addresses, clients, WORKLOADS[name], seconds)
     requests = result.per_second * (seconds + load.WARMUP_S)
     spent = {
-        m.address.id: (cpu_s(m) - before[m.address.id]) * 1e6 / requests for m in members.members
+        m.address.id: (cpu_time_s(m.pid) - before[m.address.id]) * 1e6 / requests
+        for m in members.members
     }
     line = {
         "work": name,
@@ -191,12 +193,6 @@ def query_succeeds(member: MemberProcess, text: str) -> bool:
 
 def rss_mib(members: Cluster) -> list[float]:
     return [round(member.rss_bytes() / 2**20, 1) for member in members.members]
-
-
-def cpu_s(member: MemberProcess) -> float:
-    """Return the CPU time that a member has used."""
-    fields = Path(f"/proc/{member.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def save_result(result: dict[str, Any]) -> None:

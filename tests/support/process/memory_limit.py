@@ -1,6 +1,7 @@
 """Cgroups for member processes. A memory limit covers the page cache as well as the heap."""
 
 import contextlib
+import os
 import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -65,3 +66,11 @@ def _limit(value: int, v2_file: str, v1_file: str) -> Iterator[Limit]:
     finally:
         cgroups.remove(name)
         cgroups.switch_off(enabled)
+
+
+def drop_from_page_cache(folder: Path) -> None:
+    """Evict the files of a folder. Pages that are already cached do not count toward a limit."""
+    for path in folder.rglob("*"):
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError), path.open("rb") as file:
+            os.fsync(file.fileno())  # dirty pages would stay
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
