@@ -444,24 +444,24 @@ class _StandbyCollector:
     def collect(self) -> Iterator[Metric]:
         standby = self._standby
         yield _gauge("standby", "1 if the cluster is a standby.", standby is not None)
-        if standby is None:
-            return
+        replay = standby.replay if standby else None
         yield _gauge(
             "standby_lag_seconds",
             "Age of the data that this member of a standby serves, including the configured delay.",
-            standby.lag_ms / 1000,
+            standby.lag_ms / 1000 if standby else None,
         )
-        if replay := standby.replay:
-            yield _gauge(
-                "standby_delay_seconds",
-                "The configured delay of a standby. Reported by the leader.",
-                replay.delay_s,
-            )
-            yield _gauge(
-                "standby_replaying",
-                "1 if the replayer is running and has no problem. Reported by the leader.",
-                replay.state == "replaying" and replay.age_ms < REPLAYER_SILENT_S * 1000,
-            )
+        yield _gauge(
+            "standby_delay_seconds",
+            "The configured delay of a standby. Reported by the leader.",
+            replay.delay_s if replay else None,
+        )
+        yield _gauge(
+            "standby_replaying",
+            "1 if the replayer is running and has no problem. Reported by the leader.",
+            replay.state == "replaying" and replay.age_ms < REPLAYER_SILENT_S * 1000
+            if replay
+            else None,
+        )
 
 
 def render_metrics(
@@ -497,8 +497,9 @@ class _BoundedLabels:
             yield metric
 
 
-def _gauge(name: str, help_text: str, value: float) -> GaugeMetricFamily:
-    return GaugeMetricFamily(f"faunadb_{name}", help_text, value=float(value))
+def _gauge(name: str, help_text: str, value: float | None) -> GaugeMetricFamily:
+    """Return a gauge with one sample, or with none if `value` does not apply."""
+    return GaugeMetricFamily(f"faunadb_{name}", help_text, None if value is None else float(value))
 
 
 def _counter(name: str, help_text: str, value: float) -> CounterMetricFamily:
