@@ -5,7 +5,7 @@ import sys
 
 from fauna import fql
 from fauna.client import Client
-from fauna.errors import AbortError, FaunaError
+from fauna.errors import AbortError, ServiceError
 
 
 def search(client: Client, words: str) -> None:
@@ -55,8 +55,8 @@ def main(command: str = "", *arguments: str) -> None:
         COMMANDS[command](client, *arguments)
     except AbortError as error:
         sys.exit(error.abort)
-    except FaunaError as error:
-        sys.exit(error.message)
+    except ServiceError as error:
+        sys.exit(error.summary or error.message)
     except KeyboardInterrupt:
         pass
     finally:

@@ -186,6 +186,7 @@ def test_access_control_guide(tmp_path: Path) -> None:
 
     assert [[3, 7], [12]] == [value for value in values if isinstance(value, list)]
     assert [3, 0, 7, 12, 3, 1] == [value for value in values if isinstance(value, int)]
+    assert "ada@example.com" in values
 
 
 def test_databases_guide(tmp_path: Path) -> None:
@@ -285,6 +286,7 @@ def test_bulk_changes_guide(tmp_path: Path) -> None:
     assert str(["archived"] * 10) in output
     for outcome in ("Would delete 4,990", "Updated 5,000", "Deleted 4,990"):
         assert f"{outcome} of 5,000 documents in Order.\n" in output
+    assert output.endswith("\n10\n")
 
 
 def test_upsert_guide(tmp_path: Path) -> None:

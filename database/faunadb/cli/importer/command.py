@@ -66,6 +66,13 @@ import_options = option_group(
         "--dry-run", is_flag=True, help="Check the schema and every record, but write nothing."
     ),
     click.option(
+        "--write-schema",
+        type=click.Path(dir_okay=False, path_type=Path),
+        metavar="FILE",
+        help="Do a dry run, and save a definition of each collection's fields in this new .fsl "
+        "file. If you import with it, queries with a misspelled field are refused.",
+    ),
+    click.option(
         "--rejects",
         type=click.Path(dir_okay=False, path_type=Path),
         default="import-rejects.jsonl",
@@ -98,6 +105,10 @@ def run(connection: Connection, options: dict[str, Any]) -> NoReturn:
 
     if options["schema"] and options["no_schema"]:
         raise click.UsageError("--schema and --no-schema are mutually exclusive")
+    if (path := options["write_schema"]) is not None:
+        if path.exists():
+            raise click.UsageError(f"--write-schema {path} exists. Remove it, or name a new file.")
+        options["dry_run"] = True
     chosen = {each.name: options[each.name] for each in fields(Choices)}
     others = {name: value for name, value in options.items() if name not in chosen}
     sys.exit(run_import(connection, Options(**others, choices=Choices(**chosen))))

@@ -10,10 +10,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from faunadb.cli.importer.sources.columns import NUMBER
+from faunadb.fql.fsl.printer import name_text
 from faunadb.fql.importing.conversions import id_of_key, value_text
 from faunadb.fql.importing.messages import CollectionShape
 from faunadb.fql.importing.notations import MISSING, TimeReader
 from faunadb.fql.runtime.documents import RESERVED_FIELDS
+from faunadb.fql.runtime.names import is_identifier
+from faunadb.fql.syntax.unparse import quote
 from faunadb.model.values import Date, Ref, Time, Uuid
 
 FIELDS_MAX = 2000  # per collection
@@ -35,6 +38,7 @@ _TYPES: dict[type, str] = {
     list: "Array",
     dict: "Object",
 }
+_DECLARED = {"NaN": "Number", "Array": "Array<Any>", "Ref": "Any", "UUID": "Any"}
 # The tags of MongoDB and Fauna, then those of DynamoDB, Firestore and Fauna's JavaScript driver.
 _WRAPPER = re.compile(
     r"[$@].+|S|N|BOOL|NULL|[SN]S|M|L|(string|integer|double|boolean|timestamp|map|array)Value"
@@ -169,6 +173,14 @@ class FieldSurvey:
         if self._root.has_more_members:
             yield ["...", "", "", "(too many fields to list)"]
 
+    def definition(self) -> str:
+        """Return a collection definition in FSL that admits every examined document."""
+        odd_names = {name for name in self._root.members if not is_identifier(name)}
+        omitted = {*RESERVED_FIELDS, "ttl", *odd_names}
+        members = _declarations(self._root, self.documents_count, omitted)
+        body = "".join(f"  {member}\n" for member in members)
+        return f"collection {name_text(self._collection)} {{\n{body}}}\n"
+
     def warnings(self, owner: Owner) -> Iterator[str]:
         members = self._root.members
         is_single = self.documents_count == 1 and "_id" not in members
@@ -244,6 +256,27 @@ class FieldSurvey:
                 f"{name} holds the string {found.samples['missing']}, which may stand for a "
                 "missing value. To leave it out of a CSV file's rows, pass it with --missing."
             )
+
+
+def _declarations(parent: _Field, objects_count: int, omitted: set[str]) -> Iterator[str]:
+    """Yield the members of an object type. A wildcard admits the `omitted` ones."""
+    for name, found in parent.members.items():
+        if name not in omitted and name != "[]":
+            kinds = dict.fromkeys(_declared_type(kind, found) for kind in found.types)
+            # Documents that an application creates after the import have no `_id`.
+            suffix = "?" if found.types.total() < objects_count or name == "_id" else ""
+            text = "Any" if "Any" in kinds else " | ".join(kinds) + suffix
+            yield f"{name if is_identifier(name) else quote(name)}: {text}"
+    if parent.has_more_members or parent.members.keys() & omitted:
+        yield "*: Any"
+
+
+def _declared_type(kind: str, found: _Field) -> str:
+    if kind != "Object":
+        return _DECLARED.get(kind, kind)
+    if found.has_more_members or not 0 < len(found.members) <= LISTED_FIELDS_MAX:
+        return "{ *: Any }"
+    return f"{{ {', '.join(_declarations(found, found.types[kind], set()))} }}"
 
 
 def _look(text: str) -> str:

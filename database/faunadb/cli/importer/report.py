@@ -161,11 +161,7 @@ class Report:
                 warnings.append(text)
             else:
                 yield _printable(f"Note: {text}")
-        if any(kind is NoteKind.SCHEMA_PROBLEM for _, kind, _ in self._notes):
-            yield (
-                "Note: The faulty schema items fail only when they run. Type checking rejects "
-                f"queries and schema changes with such errors. {typechecked_advice(wanted=False)}"
-            )
+        yield from self._advice()
         for name in self.ignored:
             yield _printable(f"Note: The file {name} is not part of the import and was ignored.")
         if not self.rejected_count and self._rejects_path.is_file():
@@ -190,6 +186,19 @@ class Report:
         verified = "" if self.problems else " The counts were verified."
         elapsed_s = time.monotonic() - self._began_s
         yield f"Imported {what} in {elapsed_s:.1f} s.{earlier}{verified}{advice}"
+
+    def _advice(self) -> Iterator[str]:
+        kinds = {kind for _, kind, _ in self._notes}
+        if NoteKind.COLLECTION_CREATED in kinds:
+            yield (
+                "Note: Without field definitions, a misspelled field reads as null, even in a "
+                "query that deletes. To generate them before you import, pass --write-schema FILE."
+            )
+        if NoteKind.SCHEMA_PROBLEM in kinds:
+            yield (
+                "Note: The faulty schema items fail only when they run. Type checking rejects "
+                f"queries and schema changes with such errors. {typechecked_advice(wanted=False)}"
+            )
 
     def _fields(self) -> Iterator[str]:
         for name, survey in sorted(self.surveys.items()):

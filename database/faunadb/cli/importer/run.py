@@ -64,6 +64,7 @@ class Options:
     schema: str
     no_schema: bool
     dry_run: bool
+    write_schema: Path | None
     rejects: Path
     import_id: str
     concurrency: int
@@ -106,7 +107,19 @@ def run_import(connection: Connection, options: Options) -> int:
         _verify(None if options.dry_run else target, source, report)
     for line in report.summary():
         click.echo(line)
+    if options.write_schema is not None:
+        _write_schema(options.write_schema, report)
     return INCOMPLETE if report.problems or report.rejected_count else 0
+
+
+def _write_schema(path: Path, report: Report) -> None:
+    text = "\n".join(survey.definition() for _, survey in sorted(report.surveys.items()))
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise ImportFailed(f"cannot write the schema file {path}: {error.strerror}") from None
+    click.echo(f"Saved the field definitions in {path}. To use them, pass --schema {path.parent}.")
 
 
 def _read_source(options: Options, resources: ExitStack) -> Source:

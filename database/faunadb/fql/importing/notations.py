@@ -2,6 +2,7 @@
 
 import math
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -25,6 +26,7 @@ _MONTH_NAME_FORMATS = (
     *("%b %d %Y", "%b %d, %Y", "%B %d, %Y", "%d %b %Y", "%d %B %Y", "%d-%b-%Y"),
     *("%a %b %d %Y", "%a, %d %b %Y %H:%M:%S %z", "%a, %d %b %Y %H:%M:%S GMT"),
 )
+_DAY_NS = 86_400 * 10**9
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -82,9 +84,24 @@ class TimeReader:
     def read_time(self, text: str) -> Time | None:
         """Like `read`, but return the start of the day for a date."""
         found = self.read(text)
-        if not isinstance(found, Date):
-            return found
-        return self._time((_EPOCH + timedelta(found.days)).replace(tzinfo=None))
+        return self._start_of(found) if isinstance(found, Date) else found
+
+    def read_midnight(self, text: str) -> Date | None:
+        """Return the date of a time at which a day begins in the zone, and otherwise None."""
+        if not isinstance(time := self.read(text), Time):
+            return None
+        days = time.nanos // _DAY_NS
+        with suppress(OverflowError):
+            for date in (
+                Date(days),
+                Date(days + 1),
+            ):  # East of UTC, a day begins on the day before.
+                if time == self._start_of(date):
+                    return date
+        return None
+
+    def _start_of(self, date: Date) -> Time:
+        return self._time((_EPOCH + timedelta(date.days)).replace(tzinfo=None))
 
     def _year_first(self, text: str) -> Time | Date | None:
         if (found := _YEAR_FIRST.fullmatch(text)) is None:

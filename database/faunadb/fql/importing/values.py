@@ -288,7 +288,9 @@ class ValueDecoder:
         """Return a time or date in another notation than that of exports, or None."""
         if "Date" in expected.scalars and isinstance(date := self._times.read(text.strip()), Date):
             return date
-        return self._times.read_time(text.strip()) if "Time" in expected.scalars else None
+        if "Time" in expected.scalars:
+            return self._times.read_time(text.strip())
+        return self._times.read_midnight(text.strip()) if "Date" in expected.scalars else None
 
     def _array(self, json: list[Any], expected: Expected, path: str) -> Value:
         inner = f"{path[:_PATH_CHARACTERS_MAX]}[]"

@@ -62,7 +62,7 @@ def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
 
 
 def describe_destructive(rt: Runtime, changes: Iterable[Change]) -> list[str]:
-    """Describe the changes that discard data or remove a definition that the caller can see."""
+    """Describe the changes that discard or displace data, or remove a visible definition."""
     descriptions: list[str] = []
     for change in changes:
         coll, name = change.key
@@ -70,6 +70,7 @@ def describe_destructive(rt: Runtime, changes: Iterable[Change]) -> list[str]:
             continue
         if coll == SystemCollection.COLLECTION:
             descriptions += _describe(name, change.before, change.after)
+            descriptions += _describe_displaced(name, change.before, change.after)
         elif change.after is None:
             descriptions.append(f"delete {KINDS[SystemCollection(coll)]} `{name}`")
     return descriptions
@@ -86,3 +87,20 @@ def _describe(name: str, before: Fields, after: Fields | None) -> Iterator[str]:
         yield f"shorten the history of collection `{name}`"
     if shortens_ttl(before, after):
         yield f"make documents of collection `{name}` expire sooner"
+
+
+def _describe_displaced(name: str, before: Fields, after: Fields | None) -> Iterator[str]:
+    """Describe the steps that keep values, but move them to where queries do not look."""
+    added: list[str] = []
+    for statement in unapplied(parse_statements(after), parse_statements(before)) if after else ():
+        field = f"`{path_text(statement.paths[0])}`" if statement.paths else ""
+        if statement.kind == "add":
+            added.append(field)
+        elif statement.kind == "move_conflicts":
+            yield (
+                f"replace each value of {', '.join(added)} in collection `{name}` that does not "
+                f"have the declared type, and move it into {field}"
+            )
+            added = []
+        elif statement.kind == "move_wildcard":
+            yield f"move every undefined field of collection `{name}` into {field}"

@@ -167,6 +167,19 @@ def test_terminal_gets_a_prompt(
     assert {"main.fsl": PLAIN if status else dropped} == server.active()
 
 
+def test_migration_that_displaces_values_needs_confirmation(server: Server) -> None:
+    server.push("collection A {}")
+    server.store.data("A.create({ price: 1.5, name: 'saw' })")
+    steps = "add .rest\nadd .price\nmove_conflicts .rest\nbackfill .price = 0\nmove_wildcard .rest"
+    typed = f"collection A {{\nprice: Int\nrest: {{ *: Any }}?\nmigrations {{\n{steps}\n}}\n}}"
+
+    output = server.push(typed, status=1)
+
+    assert "`.price` in collection `A` that does not have the declared type" in output
+    assert "move every undefined field of collection `A` into `.rest`" in output
+    assert 1.5 == server.store.data("A.all().first()!.price")
+
+
 def test_staged_deletion_is_distinguished_from_a_rename(server: Server) -> None:
     server.push("collection A {}\ncollection B {}")
     server.run("push", "--stage")

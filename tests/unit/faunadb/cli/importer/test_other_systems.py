@@ -323,3 +323,39 @@ def test_links_bombs_and_truncated_archives_are_refused(importer, folder, monkey
     assert "link" in importer.run(pack(folder / "a.tar", "a.json", b""), status=1).stderr
     assert "limit" in importer.run(pack(folder / "a.zip", "a", b" " * 10**6), status=1).stderr
     assert "cut off" in importer.run(cut, status=1).stderr
+
+
+SHAPES = [
+    *(value for value, _ in EXTENDED_JSON),
+    *({"$uuid": UUID}, {"$numberDouble": "NaN"}, True, [], {}, [None, 1], {"a b": {"c": None}}),
+    {f"key{n}": n for n in range(200)},
+]
+
+
+@pytest.mark.parametrize("odd_name", ["plain", "first name", "it's", "ts"])
+def test_written_schema_declares_the_fields_and_admits_the_data(importer, folder, odd_name):
+    """Each field has one shape in every document, one shape or none, or two shapes."""
+    same = {f"same{n}": shape for n, shape in enumerate(SHAPES)}
+    first = {f"{kind}{n}": shape for n, shape in enumerate(SHAPES) for kind in ("rare", "mixed")}
+    second = {f"mixed{n}": shape for n, shape in enumerate([*SHAPES[1:], SHAPES[0]])}
+    write(folder / "items.json", {"_id": 1, odd_name: 1} | same | first, {"_id": 2} | same | second)
+
+    assert "--write-schema" in importer.run(folder, "--dry-run").output
+    importer.run(folder, "--write-schema", folder / "main.fsl")
+    output = importer.run(folder).output
+
+    assert "contradicts the schema" not in output
+    importer.store.data("items.all().forEach(.update({}))")
+    fields = importer.store.data("Object.keys(items.definition.fields!)")
+    assert [{"$undefined": True}] == [shape for name, shape in same.items() if name not in fields]
+    assert (odd_name != "plain") == importer.store.data("items.definition.wildcard != null")
+    assert "exists" in importer.run(folder, "--write-schema", folder / "main.fsl", status=2).output
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Pacific/Kiritimati", "America/Adak"])
+def test_only_midnight_converts_to_a_date(importer, zone):
+    text = "day\n1998-01-08 00:00:00.0\n1998-01-09 00:00:01\n"
+
+    load_csv(importer, text, "--type", "day=Date", "--time-zone", zone, status=3)
+
+    assert ["1998-01-08"] == importer.store.data("A.all().map(.day.toString()).toArray()")
