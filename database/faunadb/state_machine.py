@@ -40,10 +40,11 @@ from faunadb.model.codec import (
     standby_after,
     transactions_in,
 )
+from faunadb.model.times import TIME_US_MAX
 from faunadb.store.catalog.usage import count_pairs, updated_counters
-from faunadb.store.history.mvcc_gc import removed_pairs
+from faunadb.store.history.mvcc_gc import VISITED_KEYS_MAX, removed_pairs
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
+from faunadb.store.keyspace.ports import KEY_BYTES_MAX, KeyValue, Reader, Writer
 from faunadb.store.replicated.idempotency import (
     EVICTION_SLACK_US,
     REQUEST_HORIZON_US,
@@ -270,16 +271,29 @@ def check_feature_level(level: int, supported_level: int) -> None:
 
 def check_replay(replay: Replay, after: Standby) -> None:
     """Raise `Malformed` if applying `replay` would stop a member or change a served snapshot."""
-    last_ts = after.read_ts
+    last_ts, read_ts = after.read_ts, replay.standby.read_ts
+    if replay.standby == after or not 0 <= last_ts <= read_ts <= replay.ceiling <= TIME_US_MAX:
+        raise Malformed("the position does not advance, or its times are out of range")
     for transaction in transactions_in(replay):
-        if transaction.ts <= last_ts:
-            raise Malformed(f"the timestamp {transaction.ts} does not follow {last_ts}")
+        if not last_ts < transaction.ts <= read_ts or transaction.ceiling > TIME_US_MAX:
+            raise Malformed(f"the timestamp {transaction.ts} is not in ({last_ts}, {read_ts}]")
         last_ts, suffix = transaction.ts, keys.suffix(transaction.ts)
         for key, raw in transaction.writes:
-            if raw is not None and not (key.endswith(suffix) and key[0] in _VERSIONED):
+            if not _is_versioned(key) or not (raw is None or key.endswith(suffix)):
                 raise Malformed(_NOT_A_VERSION)
-    if not last_ts <= replay.standby.read_ts <= replay.ceiling:
-        raise Malformed("the read timestamp is not between the last transaction and the ceiling")
+    for change in replay.changes:
+        if isinstance(change, RemoveVersions) and not _is_valid_removal(change):
+            raise Malformed("a removal of history has an invalid range")
+
+
+def _is_valid_removal(removal: RemoveVersions) -> bool:
+    start, end = removal.start, removal.end
+    is_in_range = _is_versioned(start) and start < end <= keys.successor(start[:1])
+    return is_in_range and len(end) <= KEY_BYTES_MAX and 0 < removal.keys_max <= VISITED_KEYS_MAX
+
+
+def _is_versioned(key: bytes) -> bool:
+    return 0 < len(key) <= KEY_BYTES_MAX and key[0] in _VERSIONED
 
 
 class StateHash:

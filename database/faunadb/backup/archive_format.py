@@ -28,6 +28,7 @@ import zstandard
 
 from faunadb.backup.manifest import DAMAGED, LOG, MIB
 from faunadb.errors import Corrupt, Malformed
+from faunadb.model.times import TIME_US_MAX
 from faunadb.raft.entries import Entry
 from faunadb.raft.records import decode_records, encode_records
 
@@ -35,7 +36,6 @@ SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus
 READ_POINT = "read-point.json"
 PROMOTION = "promotion-"
 GAPS_MAX = 100  # gaps whose preceding read point is kept
-TIME_US_MAX = 253_402_300_799_000_000  # the end of the year 9999
 TimeUs = Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)]
 _LEVEL = 3
 _SKIPPABLE_FRAME = 0x184D2A50

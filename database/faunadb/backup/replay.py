@@ -25,7 +25,6 @@ import msgspec
 from faunadb.backup.archive_format import (
     READ_POINT,
     SEGMENT_BYTES_MAX,
-    TIME_US_MAX,
     ArchiveListing,
     Incarnation,
     ReadPointRecord,
@@ -53,6 +52,7 @@ from faunadb.model.codec import (
     payload_of,
     transactions_in,
 )
+from faunadb.model.times import TIME_US_MAX
 from faunadb.raft.entries import Entry, EntryKind
 from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ports import KeyValue

@@ -16,6 +16,7 @@ from functools import lru_cache
 from faunadb.model.values import Date, Time
 
 YEAR_MAX = 999_999_999
+TIME_US_MAX = 253_402_300_799_000_000  # the highest transaction time: the end of the year 9999
 _CYCLE_DAYS = 146_097  # 400 years
 _EPOCH = 719_468  # days from 0000-03-01 to 1970-01-01
 _DAY_S = 86_400

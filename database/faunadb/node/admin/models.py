@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from faunadb.model.codec import Standby
+from faunadb.model.times import TIME_US_MAX
 from faunadb.node.cluster.readiness import ServingState
 
 REPORT_FORMAT = 1
@@ -378,7 +379,7 @@ class PromoteRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     token: str = ""
     accept_data_loss: bool = False
-    target_ts: Annotated[int, msgspec.Meta(ge=0, le=253_402_300_799_000_000)] = 0  # the year 9999
+    target_ts: Annotated[int, msgspec.Meta(ge=0, le=TIME_US_MAX)] = 0
     force: bool = False
 
 
