@@ -53,7 +53,7 @@ class StaleReads:
     def timestamp(self, query: Query, now_s: float, stored: int, last_ts: int) -> int | None:
         """Return the timestamp at which to read locally, or None if the leader must be asked.
 
-        `last_ts` is the timestamp of the last transaction up to the index `stored`.
+        `last_ts` is the last transaction up to the index `stored`, or a standby's read timestamp.
         """
         bound_s = query.max_staleness_ms / 1000
         if bound_s <= self._bound_s:

@@ -33,7 +33,7 @@ from faunadb.node.state.applied import AppliedState
 from faunadb.node.state.callers import Callers, defer_id_to_leader, defer_id_to_worker
 from faunadb.node.state.pending_reads import PendingReads
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
-from faunadb.node.workers.jobs import Workers
+from faunadb.node.workers.jobs import Workers, check_snapshot_is_kept
 from faunadb.ports import Clock
 from faunadb.store.catalog.usage import usage_by_path
 from faunadb.store.keyspace.ports import Reader
@@ -73,9 +73,9 @@ class LocalReads:
 
     @property
     def stored(self) -> tuple[int, int]:
-        """The last log index in this member's store, and the last transaction's timestamp."""
+        """The last log index in this member's store, and the latest time that it can serve."""
         last_ts = self._state.last_ts  # first, because it starts a flush
-        return self._state.stored, last_ts
+        return self._state.stored, max(last_ts, self._state.record.replayed_us)
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
@@ -119,7 +119,8 @@ class LocalReads:
             done(outcome)
 
         deadline_s = self._clock.monotonic_s() + query.timeout_ms / 1000
-        self._read_when_stored([Read(query, self._state.last_ts, deadline_s, on_outcome)])
+        _, ts = self.stored
+        self._read_when_stored([Read(query, ts, deadline_s, on_outcome)])
         return partial(self.cancel, query)
 
     def cancel(self, query: Query) -> None:
@@ -204,10 +205,11 @@ class LocalReads:
         if self._clock.monotonic_s() >= read.deadline_s:
             return DeadlineExceeded("The deadline passed before the query began.")
         try:
+            check_snapshot_is_kept(self._state.record, read.ts)
             return self._read(stored, read.query, read.ts)
         except OverBudget:
             return None if self._is_read_only_at(read.query, read.ts) else NotReadOnly()
-        except (InvalidRequest, NotReadOnly) as error:
+        except (InvalidRequest, NotReadOnly, TooManyPending) as error:
             return error
 
     def _read(self, stored: Reader, query: Query, ts: int) -> QueryResponse:

@@ -21,9 +21,10 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Evaluated, Query
 from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
+from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.replicated.metadata import read_metadata
+from faunadb.store.replicated.metadata import StateMetadata, read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
@@ -137,12 +138,26 @@ def evaluate_job(
     budget = Budget(STEPS_IN_WORKER, deep=True, is_late=lambda: clock.monotonic_s() >= end_s)
     params = EvaluationParams(job.ts, budget, ids.generate)
     try:
+        check_snapshot_is_kept(read_metadata(reader), job.ts)
         evaluate = _evaluate_write if job.term else _evaluate_read
         return _with_short_summary(evaluate(job, reader, engine, schemas, params))
     except OverBudget as over:
         return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
     except FaunaError as error:
         return error.with_traceback(None)  # The frames would keep the query's memory in use.
+
+
+def check_snapshot_is_kept(record: StateMetadata, ts: int) -> None:
+    """Raise `TooManyPending` if a state may have lost history that a query at `ts` can read.
+
+    History is kept for the longest duration of a query, but a standby can replay hours in a moment.
+    """
+    if ts < record.replayed_us - QUERY_US_MAX:
+        raise TooManyPending(
+            f"The standby has advanced by more than {QUERY_US_MAX // 1_000_000} s while the query "
+            "waited, so its snapshot has expired. Nothing was applied. Retry.",
+            retry_after_s=1,
+        )
 
 
 def _slice_s(query: Query) -> float:

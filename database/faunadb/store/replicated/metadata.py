@@ -82,6 +82,13 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
         return self.standby.demoted_us if self.standby else 0
 
     @property
+    def replayed_us(self) -> int:
+        """The read timestamp of a standby, or else the time of the latest promotion, or 0."""
+        if self.standby is not None:
+            return self.standby.read_ts
+        return self.promotion.ts if self.promotion else 0
+
+    @property
     def demotion_token(self) -> str:
         """The name of that demotion and of the data, or "". Equal tokens prove equal data."""
         return f"{self.demoted_us}-{self.state_hash.hex()}" if self.demoted_us else ""
