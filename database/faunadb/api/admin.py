@@ -236,14 +236,14 @@ class AdminServer:
     async def _demote(self, request: web.Request) -> web.Response:
         audit = self._auditor(request)
         await _read_body(request, DemoteRequest)
-        token = await self._administration.standby.demote()
-        audit("cluster.demote")
+        token = await self._administration.standby.demote(lambda: audit("cluster.demote"))
         return _json_response({"token": token})
 
     async def _promote(self, request: web.Request) -> web.Response:
         audit, body = self._auditor(request), await _read_body(request, PromoteRequest)
-        promotion = await self._administration.standby.promote(body)
-        audit("cluster.promote", **msgspec.structs.asdict(body))
+        promotion = await self._administration.standby.promote(
+            body, lambda: audit("cluster.promote", **msgspec.structs.asdict(body))
+        )
         return _json_response({"promotion": promotion})
 
     async def _replay(self, request: web.Request) -> web.Response:

@@ -32,6 +32,7 @@ from faunadb.node.admin.models import (
     StandbyReport,
 )
 from faunadb.node.driver import MemberDriver
+from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.standby import StandbyLeader
 from faunadb.node.member import Member
 from faunadb.ports import SpaceVerdict
@@ -49,7 +50,10 @@ _USE_FORCE = "To promote without the rest of the archive, set force."
 
 
 class StandbyAdmin:
-    """Carries out the requests. `require_leader` and the async methods raise `AdminError`."""
+    """Carries out the requests. `require_leader` and the async methods raise `AdminError`.
+
+    `on_proposed` is called if the request proposes a change of the role, and not if it repeats one.
+    """
 
     def __init__(self, require_leader: Callable[[], tuple[MemberDriver, Member]]) -> None:
         self._require_leader = require_leader
@@ -72,24 +76,26 @@ class StandbyAdmin:
             standby.source, standby.index, standby.read_ts, lag_ms, record.demotion_token, replay
         )
 
-    async def demote(self) -> str:
+    async def demote(self, on_proposed: Callable[[], None]) -> str:
         """Make the cluster a standby, and return the token with which its data ends, or ""."""
         node, member = self._require_leader()
+        self._promotion = None
         async for _ in _polls(member, COMMIT_TIMEOUT_S):
             if _settled_standby(member):
                 return member.state.record.demotion_token
-            if (leader := member.leadership.leader) and not isinstance(leader, StandbyLeader):
-                node.act(leader.end_with, Demote)
+            if (leader := _primary(member)) and node.act(leader.end_with, Demote):
+                on_proposed()
         raise AdminError("outcome_unknown", "the demotion has not committed; repeat the request")
 
-    async def promote(self, request: PromoteRequest) -> PromotionReport | None:
+    async def promote(
+        self, request: PromoteRequest, on_proposed: Callable[[], None]
+    ) -> PromotionReport | None:
         """Make the cluster a primary if it is ready for that, and return its latest promotion."""
         node, member = self._require_leader()
         reason = "the last change has not committed yet"
         async for _ in _polls(member, PROMOTE_WAIT_S):
-            record, leader = member.state.record, member.leadership.leader
-            is_primary = leader and not (leader.final_index or isinstance(leader, StandbyLeader))
-            if is_primary and record.standby is None:
+            record = member.state.record
+            if _primary(member) and record.standby is None:
                 self._promotion = None
                 return promotion_report(record)
             if record.standby is None:
@@ -99,8 +105,9 @@ class StandbyAdmin:
                 raise AdminError("promotion_refused", refusal)
             obstacle = self._obstacle(self._renew(request), record)
             reason = obstacle or reason
-            if not obstacle and (settled := _settled_standby(member)):
-                node.act(settled.end_with, partial(Promote, state_hash=record.state_hash))
+            leader, entry = _settled_standby(member), partial(Promote, state_hash=record.state_hash)
+            if leader and not obstacle and node.act(leader.end_with, entry):
+                on_proposed()
         raise AdminError("promotion_pending", reason)
 
     async def replay(self, request: ReplayRequest) -> ReplayResponse:
@@ -228,6 +235,12 @@ async def _commit(node: MemberDriver, after: Standby, replay: Replay, size_bytes
     raise AdminError("replay_refused", "a member's disk is nearly full; expand the volumes")
 
 
+def _primary(member: Member) -> Leader | None:
+    """Return the leader if its log ends as that of a primary."""
+    leader = member.leadership.leader
+    return None if not leader or leader.final_index or isinstance(leader, StandbyLeader) else leader
+
+
 def _settled_standby(member: Member) -> StandbyLeader | None:
     """Return the leader of a standby if every change that it has proposed is in the store."""
     leader = member.leadership.leader
@@ -240,7 +253,8 @@ async def _polls(member: Member, timeout_s: float) -> AsyncIterator[None]:
     """Yield at short intervals until the timeout, or until the member has lost its leadership."""
     deadline_s = monotonic() + timeout_s
     while monotonic() < deadline_s and member.core.leader == member.own_id:
-        yield
+        if not member.core.transferring_to:  # Raft would drop a proposal.
+            yield
         await asyncio.sleep(POLL_S)
 
 

@@ -23,7 +23,7 @@ The safety rules are listed in `docs/internals/safety.md`.
 Invariants: no asyncio and no I/O. `EffectRunner` proposes the collected payloads to Raft.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 import msgspec
@@ -187,6 +187,7 @@ class Leader:
         self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self.has_lease = False
         self._resigned = False
+        self.successor: Callable[[Sequence[Write]], None] | None = None  # gets the held writes
 
     # -------------------------------------------------------------- client requests
 
@@ -194,7 +195,9 @@ class Leader:
         """Evaluate each write at the tip and propose its effects."""
         now_us = self._cluster_clock.now_us()
         for write in writes:
-            if self._resigned:
+            if self.successor is not None:
+                self.successor([write])
+            elif self._resigned:
                 write.done(NotLeader())
             elif self._clock.monotonic_s() >= write.deadline_s:
                 write.done(DeadlineExceeded("The deadline passed before the query began."))
@@ -234,14 +237,16 @@ class Leader:
         """Add a command to the current batch and to the tip."""
         self._tip.append(self.proposals.append(command), command)
 
-    def end_with(self, command_at: Callable[[int], Demote | Promote]) -> None:
+    def end_with(self, command_at: Callable[[int], Demote | Promote]) -> bool:
         """Propose to change the cluster's role at a new timestamp, and hold all further work.
 
-        Does nothing while a transaction is being staged.
+        Does nothing and returns False while a transaction is being staged.
         """
-        if not self._is_staging:
-            self.propose(command_at(self._counter.issue(self._cluster_clock.now_us())))
-            self.final_index, self._is_staging = self.last, True
+        if self._is_staging:
+            return False
+        self.propose(command_at(self._counter.issue(self._cluster_clock.now_us())))
+        self.final_index, self._is_staging = self.last, True
+        return True
 
     def lease_granted(self) -> None:
         """Record that the worker number is leased, and resume the writes that waited for it."""

@@ -194,7 +194,17 @@ class Leadership:
         if entries[0].index <= leader.removal_index <= entries[-1].index:
             self._state.run_queue.defer(self._remove_expired)
         if 0 < leader.final_index <= entries[-1].index:
-            self.resign()  # The next tick starts a leader for the cluster's new role.
+            self._replace(leader)
+
+    def _replace(self, leader: Leader) -> None:
+        """Start a leader for the cluster's new role, and pass it the writes that were held.
+
+        If the router sent them again, it would have to report each refusal as an unknown outcome.
+        """
+        self.leader = self._builder = None
+        if self._core.role is Role.LEADER and self.start():
+            leader.successor = self.write
+        leader.resign()
 
     def tick(self) -> None:
         """Fail the writes that are past their deadline, and continue background work."""
