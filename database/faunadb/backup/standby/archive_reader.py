@@ -39,7 +39,13 @@ class ArchiveReader:
     def listing(self, index: int) -> tuple[ArchiveListing, ReadPointRecord]:
         """Return the objects that matter after entry `index`, and a read point that they cover."""
         known = self._segment
-        return self._list(f"{known.first:020d}" if known and known.first <= index + 1 else "")
+        if known is not None and known.first <= index + 1:
+            listing, point = self._list(f"{known.first:020d}")
+            path = segments_covering(listing, index, None)
+            # Otherwise a second archiver may have put the missing entries in an earlier segment.
+            if max(listing.last, point.index) <= (path[-1].last if path else index):
+                return listing, point
+        return self._list("")
 
     def promotions(self) -> tuple[tuple[PromotionHint, ...], ReadPointRecord]:
         """Return the promotions, oldest first, and a read point that they cover."""

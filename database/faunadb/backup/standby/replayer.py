@@ -19,7 +19,7 @@ from typing import Protocol, TypeVar, TypeVarTuple
 
 from msgspec.structs import replace
 
-from faunadb.backup.archive_format import TIME_US_MAX, ArchiveListing, segments_covering
+from faunadb.backup.archive_format import ArchiveListing, segments_covering
 from faunadb.backup.archiver import LogEvent
 from faunadb.backup.catalog import Catalog, Timeline, read_catalog
 from faunadb.backup.log_source import MemberFailed
@@ -44,6 +44,7 @@ from faunadb.model.codec import (
     decode_payload,
     encode_payload,
 )
+from faunadb.model.times import TIME_US_MAX
 from faunadb.node.admin.models import (
     AdminError,
     PromoteRequest,
@@ -147,17 +148,19 @@ class Replayer:
 
     # ------------------------------------------------------------ the source
 
+    def _timelines(self) -> list[Timeline]:
+        catalog = self._catalog
+        return self._selector.timelines(catalog, self._standby.source) if catalog else []
+
     def _followed(self) -> Timeline | None:
-        timelines = self._selector.timelines(self._catalog) if self._catalog else []
-        return next((each for each in timelines if source_of(each) == self._standby.source), None)
+        return next((t for t in self._timelines() if source_of(t) == self._standby.source), None)
 
     async def _select_source(self, *, is_forced: bool) -> None:
         """Point the reader at the archive to follow. Raises `ReplayStopped`."""
-        assert self._catalog is not None
-        timelines = self._selector.timelines(self._catalog)
+        timelines = self._timelines()
         if not timelines:
             name = self._selector.cluster or self._selector.cluster_id or "another cluster"
-            message = f"The store has no archive of {name}. Check the bucket and the prefix."
+            message = f"The store has no archive of {name}. Check the bucket, prefix and keys."
             raise ReplayStopped("waiting_for_source", message)
         followed = self._followed()
         source = source_of(followed or timelines[-1])

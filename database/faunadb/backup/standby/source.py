@@ -31,13 +31,16 @@ class SourceSelector(NamedTuple):
     cluster: str = ""  # "name" or "namespace/name"
     cluster_id: str = ""
 
-    def timelines(self, catalog: Catalog) -> list[Timeline]:
-        """Return the matching timelines. Those of one name are ordered oldest first."""
+    def timelines(self, catalog: Catalog, source: str = "") -> list[Timeline]:
+        """Return the matching timelines. Those of one name are ordered oldest first.
+
+        The followed archive `source` also matches if its name is unknown, as with a wrong key.
+        """
         return [
             each
             for each in catalog.timelines
-            if each.cluster_id != self.own_id and has_name(each, self.cluster)
-            if self.cluster_id in ("", each.folder)
+            if each.cluster_id != self.own_id and self.cluster_id in ("", each.folder)
+            if has_name(each, self.cluster) or (not each.cluster and source_of(each) == source)
         ]
 
 
