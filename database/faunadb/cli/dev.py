@@ -139,16 +139,18 @@ def dev_member(parent: int, settings: str) -> None:
 def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     """Generate a CA and certificates for a local cluster.
 
-    Writes one subdirectory of DIRECTORY for each member, plus `operator` and `backup`. The CA key
-    is stored unencrypted, so use this for development only.
+    Writes one subdirectory of DIRECTORY for each member, plus `operator`, `backup` and `replay`.
+    The CA key is stored unencrypted, so use this for development only.
     """
-    from faunadb.cli.dev_ca import write_dev_ca  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.dev_ca import CLIENTS, write_dev_ca  # noqa: PLC0415 - keeps --help fast
 
     hosts_by_member = {}
     for text in members:
         name, equals, hosts = text.partition("=")
         if not equals or not hosts:
             raise click.BadParameter(f"--member must have the form NAME=HOST[,HOST], got {text!r}")
+        if name in CLIENTS:
+            raise click.BadParameter(f"--member cannot be named {name}, which is a client's name")
         hosts_by_member[name] = hosts.split(",")
     try:
         write_dev_ca(
@@ -159,4 +161,4 @@ def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
         )
     except FileExistsError:
         fail(1, "exists", f"{directory} already contains a CA; choose another directory")
-    click.echo(f"wrote {directory}: {', '.join([*hosts_by_member, 'operator', 'backup'])}")
+    click.echo(f"wrote {directory}: {', '.join([*hosts_by_member, *CLIENTS])}")

@@ -4,6 +4,7 @@
     {directory}/{member}/        ca.crt, tls.crt and tls.key, for a member's `--tls-dir`
     {directory}/operator/        the same files for an administrator
     {directory}/backup/          the same files for a client that may only read for backups
+    {directory}/replay/          the same files for the replayer of a standby
 
 Note: the CA key is stored next to the certificates. Use this only for development on one machine.
 """
@@ -22,7 +23,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from faunadb.net.tls import CLUSTER_URI, ROLE_URI
 
 _Key = ec.EllipticCurvePrivateKey
-OPERATOR, BACKUP = "operator", "backup"
+OPERATOR = "operator"
+CLIENTS = (OPERATOR, "backup", "replay")  # All but the operator are restricted to that role.
 
 
 def write_dev_ca(
@@ -33,19 +35,19 @@ def write_dev_ca(
     now: dt.datetime,
     days: int = 365,
 ) -> None:
-    """Write a CA and certificates for each member, for the operator and for backups.
+    """Write a CA and certificates for each member, and for each of the `CLIENTS`.
 
     `cluster_id` is 32 hex digits. `members` maps each name to its DNS names or IP addresses. Raises
     FileExistsError if the directory already has a CA, because certificates from two CAs would not
     trust each other.
     """
-    assert not {OPERATOR, BACKUP} & members.keys()
+    assert not {*CLIENTS} & members.keys()
     directory.mkdir(parents=True, exist_ok=True)
     key, certificate = _make_ca(cluster_id, now, days)
     with (directory / "ca.crt").open("xb") as file:
         file.write(certificate.public_bytes(serialization.Encoding.PEM))
     _write_key(directory / "ca.key", key)
-    for name, hosts in [*members.items(), (OPERATOR, []), (BACKUP, [])]:
+    for name, hosts in [*members.items(), *((client, ()) for client in CLIENTS)]:
         leaf_key = ec.generate_private_key(ec.SECP256R1())
         leaf = _make_certificate(
             key,
@@ -54,7 +56,7 @@ def write_dev_ca(
             cluster_id=cluster_id,
             name=name,
             hosts=hosts,
-            role=BACKUP if name == BACKUP else None,
+            role=name if name in CLIENTS and name != OPERATOR else None,
             now=now,
             days=days,
         )

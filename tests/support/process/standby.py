@@ -40,7 +40,7 @@ def running_replayer(standby: Cluster, store: Path, *options: str) -> Iterator[N
     members = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in standby.members)
     arguments = [
         *("replay", "--members", members, "--cluster-id", standby.cluster_id),
-        *("--tls-dir", str(standby.folder / "tls" / "operator"), "--store", f"file://{store}"),
+        *("--tls-dir", str(standby.folder / "tls" / "replay"), "--store", f"file://{store}"),
     ]
     with (LOGS / standby.folder.name / "replay.log").open("ab") as log:
         command = [*DIE_WITH_PARENT, *PROGRAM, *arguments, *options]
