@@ -18,6 +18,7 @@ from mutation.node import MUTATIONS as NODE
 from mutation.planner import MUTATIONS as PLANNER
 from mutation.prepared import MUTATIONS as PREPARED
 from mutation.raft import MUTATIONS as RAFT
+from mutation.standby import MUTATIONS as STANDBY
 from mutation.state import MUTATIONS as STATE
 from mutation.transactions import MUTATIONS as TRANSACTIONS
 
@@ -34,6 +35,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     *PLANNER,
     *PREPARED,
     *BACKUPS,
+    *STANDBY,
 )
 
 __all__ = ["MUTATIONS", "Mutation"]

@@ -5,7 +5,7 @@ import datetime as dt
 import json
 import re
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -30,8 +30,14 @@ from faunadb.node.admin.models import (
     MemberName,
     MembershipRequest,
     OpenRequest,
+    PromoteRequest,
+    PromotionReport,
     ReadPointReport,
+    ReplayReport,
+    ReplayRequest,
+    ReplayResponse,
     RootSecretSet,
+    StandbyReport,
     TransferLeaderRequest,
 )
 
@@ -66,6 +72,7 @@ class FakeAdministration:
         self.error: AdminError | None = None
         self.reason = ""
         self.closed: list[int] = []
+        self.standby = self
 
     def _record(self, request: Any) -> None:
         self.requests.append(request)
@@ -95,6 +102,25 @@ class FakeAdministration:
     async def confirm_clock(self) -> ClockReport:
         self._record({})
         return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
+
+    async def demote(self, on_proposed: Callable[[], None]) -> str:
+        self._change_role({}, on_proposed)
+        return str(EXAMPLES["answer demote"]["token"])
+
+    async def promote(
+        self, request: PromoteRequest, on_proposed: Callable[[], None]
+    ) -> PromotionReport:
+        self._change_role(request, on_proposed)
+        return msgspec.convert(EXAMPLES["answer promote"]["promotion"], PromotionReport)
+
+    def _change_role(self, request: object, on_proposed: Callable[[], None]) -> None:
+        if request not in self.requests:
+            on_proposed()
+        self._record(request)
+
+    async def replay(self, request: ReplayRequest) -> ReplayResponse:
+        self._record(request)
+        return ReplayResponse(None, 0, b"", 1, 0, None)
 
     async def read_point(self) -> ReadPointReport:
         return msgspec.convert(EXAMPLES["answer read-point"], ReadPointReport)
@@ -214,6 +240,8 @@ async def test_documented_cluster_reports_match_the_model(name: str) -> None:
         ("/cluster/membership", "request membership swap", "answer membership"),
         ("/cluster/transfer", "request transfer", "answer transfer"),
         ("/cluster/confirm-clock", "request confirm-clock", "answer confirm-clock"),
+        ("/cluster/demote", "request demote", "answer demote"),
+        ("/cluster/promote", "request promote", "answer promote"),
     ],
 )
 async def test_documented_requests_get_the_documented_responses(
@@ -282,6 +310,12 @@ async def test_conflict_errors_match_the_documentation(admin: AdminFixture, name
             400,
             "invalid_request",
         ),
+        ("POST", "/cluster/demote", {"force": True}, 400, "invalid_request"),
+        ("POST", "/cluster/promote", {"target_ts": -1}, 400, "invalid_request"),
+        ("POST", "/cluster/promote", {"target_ts": 2**63}, 400, "invalid_request"),
+        ("POST", "/cluster/promote", {"accept_data_loss": "no"}, 400, "invalid_request"),
+        ("POST", "/cluster/replay", b"", 400, "invalid_request"),
+        ("POST", "/cluster/replay", b"\x81\xa1x" + b"\x91" * 60_000, 400, "invalid_request"),
         ("GET", "/nothing", None, 404, "not_found"),
         ("DELETE", "/cluster", None, 405, "method_not_allowed"),
     ],
@@ -400,6 +434,7 @@ async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path
         ("POST", "/cluster/membership"),
         ("POST", "/cluster/transfer"),
         ("POST", "/cluster/open"),
+        ("POST", "/cluster/replay"),
         ("POST", "/snapshot"),
         ("GET", "/nothing"),
     ):
@@ -407,6 +442,29 @@ async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path
         assert (403, "role_forbidden") == (status, json.loads(body)["error"]["code"])
     assert request_count == len(admin.administration.requests)
     assert 200 == (await admin.call("GET", "/metrics", context=context))[0]
+
+
+async def test_replay_certificate_can_only_replay(admin: AdminFixture, folder: Path) -> None:
+    context = client_context(folder / "ours/replay")
+    report = msgspec.msgpack.encode(ReplayRequest(ReplayReport("replaying")))
+
+    assert 200 == (await admin.call("GET", "/cluster", context=context))[0]
+    assert 200 == (await admin.call("POST", "/cluster/replay", report, context=context))[0]
+    for request in ("POST /cluster/promote", "POST /cluster/demote", "GET /snapshot", "GET /log"):
+        assert 403 == (await admin.call(*request.split(), context=context))[0]
+
+
+async def test_documented_standby_report_matches_the_model() -> None:
+    report = msgspec.convert(EXAMPLES["standby"], StandbyReport)
+
+    assert EXAMPLES["standby"] == json.loads(msgspec.json.encode(report))
+
+
+async def test_repeated_changes_of_the_role_are_audited_once(admin: AdminFixture) -> None:
+    for action in ("demote", "demote", "promote", "promote"):
+        await admin.call("POST", f"/cluster/{action}", EXAMPLES[f"request {action}"])
+
+    assert ["cluster.demote", "cluster.promote"] == [action for action, _ in admin.audited]
 
 
 async def test_downloads_and_membership_changes_are_audited(admin: AdminFixture) -> None:

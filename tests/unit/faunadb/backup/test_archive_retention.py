@@ -1,5 +1,6 @@
 """Tests that archive retention deletes only the segments that no restore can use."""
 
+import time
 from pathlib import Path
 
 import msgspec
@@ -8,6 +9,7 @@ import pytest
 from faunadb.backup.archive_format import (
     Gap,
     Incarnation,
+    PromotionHint,
     archive_folder,
     encode_gap,
     gap_key,
@@ -73,6 +75,19 @@ def test_abandoned_incarnation_keeps_only_what_its_own_backups_need(
     put_backup(store, 14, incarnation=2)
     for index in own_backups:
         put_backup(store, index)
+    trim(store, CLUSTER_ID)
+
+    assert RANGES[first_kept:] == remaining_ranges(store)
+
+
+@pytest.mark.parametrize(("age_hours", "first_kept"), [(23, 1), (25, 3)])
+def test_segments_from_a_promotion_on_are_kept_for_a_day(
+    store: FolderObjectStore, age_hours: int, first_kept: int
+) -> None:
+    hint = PromotionHint(9, int(time.time() - age_hours * 3600) * 1_000_000)
+    store.put(hint.key(FOLDER), b"")
+    put_backup(store, 30)
+
     trim(store, CLUSTER_ID)
 
     assert RANGES[first_kept:] == remaining_ranges(store)

@@ -120,6 +120,7 @@ def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
 
     assert b"one" == bytes(objects.get("a/b/one", 3))
     assert [("a/b/one", 3), ("a/two", 3)] == sorted(objects.list("a"))
+    assert [("a/two", 3)] == list(objects.list("a", after="a/b/one"))
     objects.delete("a/b/one")
     objects.delete("a/b/one")
     objects.delete("a/two")
