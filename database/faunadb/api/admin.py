@@ -39,6 +39,7 @@ from faunadb.text import shortened
 
 TEXT_CHARACTERS_MAX = 1024  # of each string in a JSON response
 BODY_BYTES_MAX = 64 * 1024
+REPLAY_BYTES_MAX = ENTRY_BYTES_MAX + BODY_BYTES_MAX  # the body of POST /cluster/replay
 BODY_S = 30.0  # time to receive a request body
 AUDIT_REPEAT_S = 600.0
 _REPEATED = frozenset({"cluster.init", "cluster.open", "member.drain", "log.download"})
@@ -84,7 +85,7 @@ class AdminServer:
         self._write_audit = audit
         self._audited_s: dict[str, float] = {}  # when each recent `_REPEATED` entry was written
         self._administration, self._cluster_id = administration, cluster_id
-        self._limits = HttpLimits(connections_max)
+        self._limits = HttpLimits(connections_max, authenticated_bytes_max=REPLAY_BYTES_MAX)
         self._listener: HttpListener | None = None
         self._scraping = asyncio.Lock()
 
@@ -247,7 +248,7 @@ class AdminServer:
         return _json_response({"promotion": promotion})
 
     async def _replay(self, request: web.Request) -> web.Response:
-        large = request.clone(client_max_size=ENTRY_BYTES_MAX + BODY_BYTES_MAX)
+        large = request.clone(client_max_size=REPLAY_BYTES_MAX)
         body = await _read_body(large, ReplayRequest, msgspec.msgpack.decode)
         response = await self._administration.standby.replay(body)
         return web.Response(body=msgspec.msgpack.encode(response))

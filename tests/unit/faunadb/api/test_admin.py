@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime as dt
+import io
 import json
 import re
 import ssl
@@ -40,6 +41,7 @@ from faunadb.node.admin.models import (
     StandbyReport,
     TransferLeaderRequest,
 )
+from faunadb.raft.entries import ENTRY_BYTES_MAX
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -195,7 +197,8 @@ class AdminFixture:
         timeout = aiohttp.ClientTimeout(total=10)
         connector = aiohttp.TCPConnector(ssl=context)
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
-            data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+            raw = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+            data = raw and io.BytesIO(raw)
             async with session.request(
                 method, self.url + path, data=data, server_hostname="localhost", headers=headers
             ) as response:
@@ -452,6 +455,15 @@ async def test_replay_certificate_can_only_replay(admin: AdminFixture, folder: P
     assert 200 == (await admin.call("POST", "/cluster/replay", report, context=context))[0]
     for request in ("POST /cluster/promote", "POST /cluster/demote", "GET /snapshot", "GET /log"):
         assert 403 == (await admin.call(*request.split(), context=context))[0]
+
+
+async def test_replay_of_the_largest_entry_reaches_the_member(admin: AdminFixture) -> None:
+    request = ReplayRequest(ReplayReport("replaying"), payload=bytes(ENTRY_BYTES_MAX))
+
+    status, _, _ = await admin.call("POST", "/cluster/replay", msgspec.msgpack.encode(request))
+
+    assert 200 == status
+    assert [ENTRY_BYTES_MAX] == [len(each.payload) for each in admin.administration.requests]
 
 
 async def test_documented_standby_report_matches_the_model() -> None:
