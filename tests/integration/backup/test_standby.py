@@ -1,13 +1,22 @@
 """Standby clusters that share only an object store with their source."""
 
+import base64
 import json
 from contextlib import ExitStack
 from pathlib import Path
+from random import Random
+from typing import Any
 
+import httpx
 import pytest
+from fauna import fql
+from fauna.client import Client
+from fauna.errors import FaunaError
 
+import fauna_client
+from faunadb.backup.object_store import open_store
 from support.process.archive import create_backup, running_archiver, write_mark
-from support.process.cluster import Cluster, cluster
+from support.process.cluster import SECRET, Cluster, cluster, run_program
 from support.process.load import load
 from support.process.standby import (
     administer,
@@ -17,6 +26,7 @@ from support.process.standby import (
     wait_for_replay,
     wait_for_state,
 )
+from support.s3 import s3_server
 
 pytestmark = pytest.mark.process
 READ_MARK, WRITE_MARK = 'Mark.byId("1")!.t', 'Mark.byId("1")!.update({t: "refused"})'
@@ -60,6 +70,90 @@ def test_standby_follows_switches_over_and_back_and_fails_over(tmp_path: Path) -
         assert 0 == administer(east, "demote").returncode
         wait_for_state(east, "diverged")
         check_read_only(east, "only in the east")
+
+
+def test_clients_restarts_and_backups_work_on_a_standby(tmp_path: Path) -> None:
+    source_store, own_store = tmp_path / "source", tmp_path / "own"
+    with ExitStack() as stack:
+        source = stack.enter_context(cluster(1))
+        stack.enter_context(running_archiver(source, source_store, source.members))
+        assert 200 == source.leader().query('Collection.create({name: "Mark"})').status
+        secret = source.leader().query('Key.create({role: "admin"}).secret').data
+        create_backup(source, source_store)
+        standby = stack.enter_context(seeded_standby(source_store, 1))
+        archiver = stack.enter_context(running_archiver(standby, own_store, standby.members))
+        create_backup(standby, own_store)
+        stack.enter_context(running_replayer(standby, source_store))
+        endpoint = standby[1].address.endpoint
+        driver = Client(endpoint=endpoint, secret=secret)
+        events = driver.query(fql("Mark.all().map(.t).eventSource()")).data
+
+        wait_for_replay(standby, write_mark(source, "first"))
+        assert ["first"] == [event["data"] for event in driver.feed(events).flatten()]
+        with driver.stream(events) as stream:
+            last_ts = write_mark(source, "second")
+            assert ["first", "second"] == [next(stream)["data"] for _ in range(2)]
+        with pytest.raises(FaunaError, match="read-only standby"):
+            driver.query(fql(WRITE_MARK))
+        with fauna_client.Client(endpoints=[endpoint], secret=secret) as client:
+            assert "second" == client.query(READ_MARK)
+        check_schema_and_export(endpoint, tmp_path / "export")
+
+        archiver.wait_for(standby.leader().status()["commit"])
+        restored = run_program(
+            *("restore", "--store", f"file://{own_store}", "--data-dir", str(tmp_path / "data")),
+            *("--cluster-id", "ab" * 16, "--incarnation", "1", "--member-id", "1", "--name", "m"),
+        )
+        assert last_ts == json.loads(restored.stdout)["txn_ts"]
+
+        token = source.leader().admin("/cluster/demote", {}).body["token"]
+        for members in source, standby:
+            members[1].kill()
+            members[1].start()
+            members.leader()
+            check_read_only(members, "second")
+        assert 0 == administer(standby, "promote", "--token", token).returncode
+
+
+def check_schema_and_export(endpoint: str, folder: Path) -> None:
+    def status(path: str, form: dict[str, Any] | None = None) -> int:
+        headers = {"authorization": f"Bearer {SECRET}"}
+        method = "POST" if form else "GET"
+        return httpx.request(method, endpoint + path, headers=headers, files=form).status_code
+
+    assert {200} == {*map(status, ("/schema/1/files", "/environment/1", "/cluster/1/status"))}
+    assert 400 == status("/schema/1/update?force=true", {"a.fsl": "collection Other {}"})
+    run_program("export", str(folder), "--endpoint", endpoint, "--secret", SECRET)
+    assert any(b"second" in path.read_bytes() for path in folder.rglob("*.jsonl"))
+
+
+@pytest.mark.extended
+def test_transaction_of_the_largest_size_is_replayed(tmp_path: Path) -> None:
+    text = base64.b64encode(Random(1).randbytes(750_000)).decode()
+    with ExitStack() as stack:
+        source = stack.enter_context(cluster(1))
+        stack.enter_context(running_archiver(source, tmp_path, source.members))
+        assert 200 == source.leader().query('Collection.create({name: "Mark"})').status
+        create_backup(source, tmp_path)
+        standby = stack.enter_context(seeded_standby(tmp_path, 1))
+        stack.enter_context(running_replayer(standby, tmp_path))
+        large = f'let t = "{text}"\nSet.sequence(0, 16).forEach(_ => Mark.create({{t: t}}))'
+
+        assert 200 == source.leader().query(large, 120).status
+        token = source.leader().admin("/cluster/demote", {}).body["token"]
+
+        assert 0 == administer(standby, "promote", "--token", token).returncode
+
+
+def test_s3_lists_only_the_keys_after_a_given_one(tmp_path: Path) -> None:
+    with s3_server(tmp_path) as server:
+        objects = open_store(server.url("backups/orders"), server.credentials)
+        for key in ("log/01-a", "log/02-a", "log/gap", "other/03"):
+            objects.put(key, b"x")
+
+        listed = [each.key for each in objects.list("log", after="log/02")]
+
+        assert ["log/02-a", "log/gap"] == sorted(listed)
 
 
 def switch_over(source: Cluster, standby: Cluster, text: str) -> None:

@@ -4,8 +4,8 @@ The pages use fixed addresses, so each runs in its own network namespace. A PID 
 that every process it started is killed at the end.
 
 An HTML comment before each `sh` block controls how the block runs:
-- `<!-- terminal N -->` runs it in terminal N. A block that starts with `faunadb serve`, `dev` or
-  `archive` keeps running in the background.
+- `<!-- terminal N -->` runs it in terminal N. A block that starts with `faunadb serve`, `dev`,
+  `archive` or `replay` keeps running in the background.
 - `<!-- first -->` runs it beforehand, outside the namespaces, because it needs the network.
 
 `<!-- stop N -->` and `<!-- start N -->` interrupt and restart the server in terminal N.
@@ -35,7 +35,7 @@ STEP = re.compile(  # the action, the terminal number and the commands
     re.DOTALL,
 )
 SETUP_BLOCK = re.compile(r"<!-- first -->\n```sh\n(.*?)```", re.DOTALL)
-SERVER = re.compile(r"^faunadb (serve|dev|archive)\b")
+SERVER = re.compile(r"^faunadb (serve|dev|archive|replay)\b")
 FAILING_LINE = re.compile(r"^(.+)  # fails: ([\w ]+)$", re.MULTILINE)
 NAMESPACES = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 LOOPBACK_UP = """
@@ -168,6 +168,15 @@ def test_point_in_time_guide(tmp_path: Path) -> None:
     assert '"archived_index":' in output
     assert '"beyond_archive"' in output or '"lost_after_index"' in output
     assert "Ada" in output.rpartition('"state_hash"')[2]
+
+
+def test_standby_guide(tmp_path: Path) -> None:
+    """Every acknowledged write survives a switchover and a failover in the other direction."""
+    output = run_page("how-to/standby-without-kubernetes.md", tmp_path)
+
+    assert 1 == output.count('"code":"read_only_standby"')
+    assert 2 == output.count('"last_transaction_time"')
+    assert '["Ada","Grace","Hedy","Joan"]' in output
 
 
 def test_reports_guide(tmp_path: Path) -> None:
