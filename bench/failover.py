@@ -97,7 +97,7 @@ def main() -> None:
             result["failed_at_transfers"] = load.failed[:]
             result["writes"] = len(load.acknowledged)
     result["yardstick_after"] = calibrate.measure(temp_dir)
-    save_result(result)
+    save_result(result, "failover")
 
 
 @contextmanager
@@ -157,9 +157,9 @@ def summary(seconds: list[float]) -> dict[str, Any]:
     }
 
 
-def save_result(result: dict[str, Any]) -> None:
+def save_result(result: dict[str, Any], name: str) -> None:
     RESULTS.mkdir(exist_ok=True)
-    path = RESULTS / f"{result['date'].replace(':', '')[:15]}-failover.json"
+    path = RESULTS / f"{result['date'].replace(':', '')[:15]}-{name}.json"
     path.write_text(json.dumps(result, indent=1) + "\n")
     print(json.dumps(result, indent=1))
     print(f"written to {path.relative_to(ROOT)}")
