@@ -47,7 +47,6 @@ from faunadb.fql.typecheck.static_types import (
     Record,
     Tuple,
     Type,
-    Union,
     Unknown,
     constant,
     container,
@@ -354,9 +353,13 @@ def _test(inference: Inference, node: nodes.Binary, names: Names) -> None:
 
 
 def _has_member(type_: Type, module: Any) -> bool:
-    """Return whether a type is a union with a member that the right operand of `isa` names."""
-    names = [getattr(widen(one), "name", None) for one in members(type_)]
-    return isinstance(type_, Union) and isinstance(module, nodes.Variable) and module.name in names
+    """Return whether a type is a union with a member that the right operand of `isa` names.
+
+    Constants of one type count as one member, so `mask_literals` does not change the answer.
+    """
+    kinds = {widen(one) for one in members(type_)}
+    names = [getattr(one, "name", None) for one in kinds]
+    return len(kinds) > 1 and isinstance(module, nodes.Variable) and module.name in names
 
 
 def _root_variable(node: Any) -> str:

@@ -43,6 +43,7 @@ valid:
   - 'let f = Book.byId(1)!.format; if (f?.kind == "paper") f.grams else f?.minutes'
   - '[1, "a"].map(x => if (x isa String) x.length else x + 1)'
   - 'let x = 1; if (x isa String) x.length else x'
+  - '[1, 2].map(x => if (x isa Number) x * 2 else x.length).first() ?? 0'
   - 'let r = Reader.byId(1)!; if (r.email isa Array) r.email.first() else r.email'
   - 'let x = { a: null }; x.a != null && x.a.length > 0'
   - Note.byId(1)!.mood + Note.byId(1)!["mood"]

@@ -186,6 +186,8 @@ FORMS = [
     *("let x: $ = $; 1", "let x: Int = $; 1", "let k = $; { title: 1 }[k].length", "x => $"),
     *("Book.byId(1)!.update({ $: $ }).id", "Book.byId(1)!.update({ format: { kind: $ } }).id"),
     *("total($, $)", "Book.byTag($).count()", "if ($ == $) 1 /* ' */ else $.length /* ' */"),
+    "[$, $].map(x => if (x isa Number) x.size else x)",
+    "let x = if (true) { a: $ } else { a: $ }; if (x.a isa String) x.b else 0",
 ]
 
 
