@@ -125,6 +125,7 @@ def test_generated_programs_pass_as_queries_and_as_functions(seed: int) -> None:
 
 
 _SNIPPET = re.compile(
+    r"(?:title=\"(?P<file>[^\"]+\.fsl)\"\n(?:@.+?\n)??)?"
     r"(?P<schema>^ *(?:collection|function|role) \w+.*?)(?=^END$|^```|^---$)"
     r"|\"query\": \"(?P<json>(?:\\.|[^\"\\])+)\""
     r"|(?<!\w)'(?P<quoted>[^']*\([^']*)'"
@@ -134,23 +135,23 @@ _SNIPPET = re.compile(
 
 
 def snippets(path: Path) -> Iterator[tuple[str, str]]:
-    """Yield ("schema" or "query", text) for everything in a file that looks like FSL or FQL."""
+    """Yield (name of a schema file, text) for what looks like FSL, and ("", text) for FQL."""
     text = path.read_text()
     if path.suffix in (".fsl", ".fql"):
-        yield "schema" if path.suffix == ".fsl" else "query", text
+        yield path.name if path.suffix == ".fsl" else "", text
         return
     for found in _SNIPPET.finditer(text):
         code = found[found.lastgroup or 0].replace('\\"', '"')
-        yield "schema" if found.lastgroup == "schema" else "query", code
+        yield (found["file"] or "main.fsl") if found["schema"] else "", code
 
 
-def run_in_both(store: EngineStore, kind: str, text: str) -> bool:
+def run_in_both(store: EngineStore, file: str, text: str) -> bool:
     """Run code without and with type checking, and return whether it is valid."""
 
     def run(database: str) -> dict[str, object]:
         who = f"{database}:admin"
-        if kind == "schema":
-            return store.schema(SchemaRequest("update", (("main.fsl", text),)), who)
+        if file:
+            return store.schema(SchemaRequest("update", ((file, text),), override=False), who)
         return store.query(text, who, typecheck=database == "checked")
 
     try:
