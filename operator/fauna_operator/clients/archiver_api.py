@@ -14,15 +14,17 @@ from fauna_operator.clients.admin_api import (
     bracketed,
     decode,
 )
-from fauna_operator.errors import Refused
-from fauna_operator.model.backups import ArchiverReport
-from fauna_operator.model.names import ARCHIVE_PORT
+from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.errors import Refused, Unreachable
+from fauna_operator.model import Desired, names
+from fauna_operator.model.backups import ArchiverReport, SourceCluster
+from fauna_operator.render.backups import archive_deployment
 
 ReadReport = Callable[[str], Awaitable[ArchiverReport]]  # takes the IP address of the pod
 
 
 async def read_report(
-    session: AdminSession, namespace: str, ip: str, port: int = ARCHIVE_PORT
+    session: AdminSession, namespace: str, ip: str, port: int = names.ARCHIVE_PORT
 ) -> ArchiverReport:
     """Return the status of the archiver at `ip`. Raises `Unreachable` or `Refused`."""
     async with session.slots.hold(namespace):
@@ -39,3 +41,27 @@ async def read_report(
     if report is None:
         raise Refused("the response is not a valid archiver status; check the image")
     return report
+
+
+async def find_report(
+    kube: KubernetesReader, read_report: ReadReport, desired: Desired, source: SourceCluster
+) -> ArchiverReport:
+    """Query the archiver pod that runs with the current spec. Raises `Refused` or `Unreachable`."""
+    wanted = archive_deployment(desired, source)
+    template_hash = wanted["metadata"]["annotations"][names.TEMPLATE_HASH]
+    replica_set = "ReplicaSet", wanted["metadata"]["name"]
+    for pod in await kube.find("Pod", desired.namespace, wanted["spec"]["selector"]["matchLabels"]):
+        metadata, status = pod["metadata"], pod.get("status", {})
+        owners = metadata.get("ownerReferences", ())
+        if (
+            replica_set in ((owner["kind"], owner["name"].rpartition("-")[0]) for owner in owners)
+            and metadata.get("annotations", {}).get(names.TEMPLATE_HASH) == template_hash
+            and "deletionTimestamp" not in metadata
+            and status.get("phase") == "Running"
+            and status.get("podIP")
+        ):
+            report = await read_report(status["podIP"])
+            if report.cluster_id != source.cluster_id:
+                raise Refused(f"pod {metadata['name']} reports another cluster ID")
+            return report
+    raise Unreachable("no pod is running with the current spec")

@@ -7,6 +7,9 @@ import msgspec
 
 RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 days before expiry
 
+# The roles of client certificates. Members let BACKUP read the data, and REPLAY feed a standby.
+CLIENT_ROLES = BACKUP, REPLAY = ("backup", "replay")
+
 # The phases of a CA rotation.
 TRUSTING = "Trusting"  # both CAs are trusted, and the old one signs
 REISSUING = "Reissuing"  # both CAs are trusted, and the new one signs
@@ -50,11 +53,12 @@ class LoadedCertificates(msgspec.Struct, frozen=True):
 
 
 class CertificateUser(msgspec.Struct, frozen=True):
-    """A pod on a node that mounts a certificate: a member, a backup Job or the archiver."""
+    """A pod on a node that mounts a certificate: a member or a client of the admin API."""
 
     name: str
     uid: str
     resource_version: str
-    member_id: int = 0  # 0 if it mounts the backup certificate
+    member_id: int = 0  # 0 if it mounts a client certificate
     refreshed_for: str = ""  # the certificate for which the operator last refreshed its volumes
     refreshed_at: float = 0.0
+    role: str = BACKUP  # of its client certificate

@@ -88,6 +88,11 @@ def digest(manifest: object) -> str:
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]
 
 
+def client_secret(cluster: str, role: str) -> str:
+    """Return the name of the Secret with a cluster's client certificate for one role."""
+    return f"{cluster}-{role}-tls"
+
+
 def backup_check_job(desired: Desired) -> str:
     """Return the name of the Job that looks for an earlier cluster's backups."""
     return f"{desired.name}-find-backups"

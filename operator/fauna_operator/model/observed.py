@@ -305,7 +305,7 @@ class Inventory(msgspec.Struct, frozen=True):
     # Services, ConfigMaps, NetworkPolicies and PodDisruptionBudgets by "Kind/name".
     objects: Mapping[str, Object] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
-    backup_certificate: Certificate | None = None
+    client_certificates: Mapping[str, Certificate] = {}  # by role
     certificate_users: tuple[CertificateUser, ...] = ()
     ca: Authorities | None = None  # None if the CA Secret is missing or unreadable
     # The Secrets of FaunaDatabases that lack the new CA. Read only until that CA is published.

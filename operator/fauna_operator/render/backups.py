@@ -10,6 +10,7 @@ from typing import Any
 
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
+from fauna_operator.model.certificates import BACKUP
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import parse_spec, seconds
@@ -214,7 +215,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
 
 def tls_secret(cluster: str) -> str:
     """Return the name of the Secret with the client certificate for backup and archiver pods."""
-    return f"{cluster}-backup-tls"
+    return names.client_secret(cluster, BACKUP)
 
 
 def _backup_id_args(backup: Backup) -> list[str]:

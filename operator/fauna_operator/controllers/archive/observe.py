@@ -5,17 +5,17 @@ import asyncio
 import msgspec
 
 from fauna_operator import pki
-from fauna_operator.clients.archiver_api import ReadReport
+from fauna_operator.clients.archiver_api import ReadReport, find_report
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
-from fauna_operator.model.backups import KIND, ArchiverReport, Backup, SourceCluster
+from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.backups import archive_deployment, parse_cluster, tls_secret
+from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
@@ -67,35 +67,11 @@ async def observe(
     if deployment is None or not observed.needs_archiver or has_foreign_status(resource):
         return msgspec.structs.replace(observed, no_report="the archiver has not been created yet")
     try:
-        report = await _read_report(kube, read_report, desired, source)
+        report = await find_report(kube, read_report, desired, source)
     except (Refused, Unreachable) as error:
         why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
         return msgspec.structs.replace(observed, no_report=why)
     return msgspec.structs.replace(observed, report=report)
-
-
-async def _read_report(
-    kube: KubernetesReader, read_report: ReadReport, desired: Desired, source: SourceCluster
-) -> ArchiverReport:
-    """Query the pod that runs with the current spec. Raises `Refused` or `Unreachable`."""
-    wanted = archive_deployment(desired, source)
-    template_hash = wanted["metadata"]["annotations"][names.TEMPLATE_HASH]
-    replica_set = "ReplicaSet", wanted["metadata"]["name"]
-    for pod in await kube.find("Pod", desired.namespace, wanted["spec"]["selector"]["matchLabels"]):
-        metadata, status = pod["metadata"], pod.get("status", {})
-        owners = metadata.get("ownerReferences", ())
-        if (
-            replica_set in ((owner["kind"], owner["name"].rpartition("-")[0]) for owner in owners)
-            and metadata.get("annotations", {}).get(names.TEMPLATE_HASH) == template_hash
-            and "deletionTimestamp" not in metadata
-            and status.get("phase") == "Running"
-            and status.get("podIP")
-        ):
-            report = await read_report(status["podIP"])
-            if report.cluster_id != source.cluster_id:
-                raise Refused(f"pod {metadata['name']} reports another cluster ID")
-            return report
-    raise Unreachable("no pod is running with the current spec")
 
 
 async def _is_store_exclusive(

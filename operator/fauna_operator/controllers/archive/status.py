@@ -10,14 +10,13 @@ Note: the status of a FaunaCluster has two writers. This controller writes only 
 """
 
 from collections.abc import Iterable, Iterator
-from datetime import UTC, datetime, timedelta
 
 from fauna_operator.controllers.archive.base_backups import obstacle
 from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model.actions import Event
 from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES, Backup, Recovery
 from fauna_operator.model.conditions import ConditionState, conditions, find_condition
-from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.dates import epoch, exact_iso, iso
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Manifest, Object
 
@@ -81,7 +80,7 @@ def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Mani
     if observed.report is not None and (found := observed.report.recovery).checked_us:
         fields = {key: value for key, value in fields.items() if key not in CHECK_FIELDS}
         fields["checkedTime"] = iso(found.checked_us / 1e6)
-        if ranges := [{"from": _time(a), "to": _time(b)} for a, b in listed_windows(found)]:
+        if ranges := [{"from": exact_iso(a), "to": exact_iso(b)} for a, b in listed_windows(found)]:
             fields["recoverableRanges"] = ranges
             fields["firstRecoverableTime"] = ranges[0]["from"]
             fields["lastRecoverableTime"] = ranges[-1]["to"]
@@ -91,12 +90,6 @@ def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Mani
     elif not observed.recovery(now).reason:
         fields.pop("baseBackupAttempts", None)
     return {**fields, "checkedStore": observed.store_hash} if fields else {}
-
-
-def _time(micros: int) -> str:
-    """Format a time without rounding it, so that a restore accepts it as a target."""
-    time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=micros)
-    return time.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def _latest_backups(backups: Iterable[Backup]) -> dict[str, str]:

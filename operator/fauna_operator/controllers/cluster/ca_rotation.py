@@ -5,8 +5,8 @@ ends when every holder of a certificate has loaded it:
 
 - A running member reports the fingerprints that it has loaded. One that does not respond is waited
   for. A member without a running pod needs only a current Secret, which it reads when it starts.
-- Backup Jobs and the archiver report nothing. They read their files before each request, so the
-  operator refreshes their volumes and waits `REFRESH_S`.
+- Backup Jobs, the archiver and the replayer report nothing. They read their files before each
+  request, so the operator refreshes their volumes and waits `REFRESH_S`.
 
 Clients load the CA only when they start. The first phase therefore also lasts until the new CA has
 been published for `spec.tls.caRotation.publishPeriod`.
@@ -18,6 +18,7 @@ from fauna_operator.model import Authorities, Certificate, Desired, Observed
 from fauna_operator.model.certificates import TRUSTING, CertificateUser, LoadedCertificates
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.names import client_secret
 
 DAY_S = 86_400.0
 MARGIN_S = 60 * DAY_S  # an automatic rotation is timed to switch this long before the CA expires
@@ -43,7 +44,7 @@ def mounted_certificate(observed: Observed, user: CertificateUser) -> Certificat
     inventory = observed.inventory
     if user.member_id:
         return inventory.certificates.get(user.member_id)
-    return inventory.backup_certificate
+    return inventory.client_certificates.get(user.role)
 
 
 def has_loaded(observed: Observed, member_id: int, stored: Certificate) -> bool:
@@ -77,9 +78,10 @@ def waiting_for(desired: Desired, observed: Observed, now: float) -> list[str]:
     inventory, ca = observed.inventory, observed.inventory.ca
     if ca is None or not ca.phase:
         return []
-    waiting, backup = unpublished(desired, observed, now), inventory.backup_certificate
-    if backup is not None and not backup.follows(ca):
-        waiting.append(f"Secret {desired.name}-backup-tls")
+    waiting = unpublished(desired, observed, now)
+    for role, certificate in inventory.client_certificates.items():
+        if not certificate.follows(ca):
+            waiting.append(f"Secret {client_secret(desired.name, role)}")
     for user in inventory.certificate_users:
         stored = mounted_certificate(observed, user)
         if _is_removed(observed, user.member_id):

@@ -266,7 +266,7 @@ async def _read_inventory(
         ),
         objects=objects,
         certificates=parse.certificates(desired, {name: secrets[name] for name in issued}),
-        backup_certificate=pki.stored_certificate(secrets.get(f"{desired.name}-backup-tls", {})),
+        client_certificates=parse.client_certificates(desired, secrets),
         certificate_users=parse.certificate_users(desired, listed["Pod"].result()),
         ca=pki.authorities(ca_secret, versions.get(f"{desired.name}-ca", "")),
         server_secret_error=server_secret_error,

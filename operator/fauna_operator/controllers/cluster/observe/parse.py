@@ -22,7 +22,7 @@ from fauna_operator.model import (
     Watermark,
     names,
 )
-from fauna_operator.model.certificates import CertificateUser
+from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateUser
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import container_spec, container_status, waiting_state
 from fauna_operator.model.dates import epoch
@@ -237,19 +237,34 @@ def certificates(
     return result
 
 
+def client_certificates(
+    desired: Desired, secrets: Mapping[str, Mapping[str, bytes]]
+) -> dict[str, Certificate]:
+    """Return the client certificates by role, given the data of Secrets by name."""
+    return {
+        role: found
+        for role in CLIENT_ROLES
+        if (
+            found := pki.stored_certificate(
+                secrets.get(names.client_secret(desired.name, role), {})
+            )
+        )
+    }
+
+
 def certificate_users(desired: Desired, pods: Sequence[Object]) -> tuple[CertificateUser, ...]:
-    """Return the running pods that mount a member's certificate or the backup certificate."""
+    """Return the running pods that mount a member's certificate or a client certificate."""
     users = []
     for item in sorted(pods, key=lambda item: item["metadata"]["name"]):
         metadata, volumes = item["metadata"], item.get("spec", {}).get("volumes", ())
         mounted = {volume.get("secret", {}).get("secretName") for volume in volumes}
         number = (member_id(item) or 0) if is_part_of(item, desired) else 0
-        is_backup = f"{desired.name}-backup-tls" in mounted
-        if (item.get("status") or {}).get("phase") == "Running" and (number or is_backup):
+        roles = [r for r in CLIENT_ROLES if names.client_secret(desired.name, r) in mounted]
+        if (item.get("status") or {}).get("phase") == "Running" and (number or roles):
             fingerprint, _, at = annotation(item, names.CERTIFICATE_REFRESH).partition(" ")
             version = metadata["name"], metadata["uid"], metadata["resourceVersion"]
-            refreshed_at = decimal(at) or 0
-            users.append(CertificateUser(*version, number, fingerprint, refreshed_at))
+            refreshed_at, role = decimal(at) or 0, next(iter(roles), BACKUP)
+            users.append(CertificateUser(*version, number, fingerprint, refreshed_at, role))
     return tuple(users)
 
 

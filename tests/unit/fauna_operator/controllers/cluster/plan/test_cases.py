@@ -13,7 +13,7 @@ is healthy. The main keys are:
 - `*_s`: durations in seconds, by member ID.
 - `ca`: "none", or the fields of the CA Secret that differ. `left_days` is its remaining life.
   Certificates follow it, except in the Secrets `outdated_secrets` and on the members `not_loaded`.
-- `archiver`: the fields of a pod that mounts the backup certificate.
+- `archiver`: the fields of a pod that mounts a client certificate.
 - `templates`: the recorded last good and failed pod templates.
 - `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
 """
@@ -158,6 +158,7 @@ def _inventory(
         ca_config_map(desired, case.get("published_ca", "PEM")),
         network_policy(desired, DEFAULT_POLICY.namespace),
     )
+    role = case.get("archiver", {}).get("role", "backup")
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
     return Inventory(
@@ -173,7 +174,7 @@ def _inventory(
             for member_id, not_after in expiry_times.items()
             if objects_exist
         },
-        backup_certificate=_certificate(case, "backup", (), 0) if "archiver" in case else None,
+        client_certificates={role: _certificate(case, role, (), 0)} if "archiver" in case else {},
         certificate_users=_certificate_users(case, pods),
         ca=_ca(case) if objects_exist and case.get("ca") != "none" else None,
         outdated_key_secrets=tuple(case.get("outdated_key_secrets", ())),
