@@ -100,6 +100,7 @@ nav:
           - how-to/backup.md
           - how-to/encrypt-backups.md
           - how-to/restore.md
+          - how-to/disaster-recovery.md
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
           - how-to/delete-namespace.md
@@ -140,6 +141,8 @@ nav:
       - runbooks/FaunaOperatorNoLeader.md
       - runbooks/FaunaOperatorWatchStalled.md
       - runbooks/FaunaScheduleBlocked.md
+      - runbooks/FaunaStandbyLagging.md
+      - runbooks/FaunaStandbyNotReplaying.md
       - runbooks/FaunaTLSNotReady.md
   - Reference:
       - reference/fql.md

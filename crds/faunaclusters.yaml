@@ -46,6 +46,12 @@ spec:
         - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
+        - name: Role
+          type: string
+          jsonPath: .status.role
+        - name: Lag
+          type: integer
+          jsonPath: .status.standby.lagSeconds
         - name: Recoverable
           type: string
           jsonPath: .status.conditions[?(@.type=="Recoverable")].status
@@ -112,6 +118,13 @@ spec:
                 : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore))
               message: bootstrap.restore cannot be changed while the cluster is being bootstrapped;
                 delete the FaunaCluster and create it again to use another source
+            - rule: >-
+                !has(oldSelf.status) || !has(oldSelf.status.clusterID)
+                || (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)
+                || (has(oldSelf.spec.standby) && has(oldSelf.spec.standby.source))
+                == (has(self.spec.standby) && has(self.spec.standby.source))
+              message: standby.source cannot be added or removed while the cluster is being
+                bootstrapped; delete the FaunaCluster and create it again
           properties:
             apiVersion:
               description: The API group and version of this resource.
@@ -380,8 +393,8 @@ spec:
                   description: >-
                     Partial pods that are merged into the pods that the operator creates. The key
                     selects the pods: `member`, `backup` (the Jobs that take and delete backups),
-                    `restore`, `archive` (the log archiver), or `all`, which is applied first. A
-                    change that affects the members starts a rolling update.
+                    `restore`, `archive` (the log archiver and a standby's replayer), or `all`, which
+                    is applied first. A change that affects the members starts a rolling update.
                   type: object
                   maxProperties: 5
                   x-kubernetes-validations:
@@ -654,7 +667,7 @@ spec:
                   description: >-
                     The NetworkPolicy `<cluster>-members`. It leaves the client port open, admits
                     only members to the peer port, and admits members, backup Jobs, the log
-                    archiver, the operator and the peers below to the admin port.
+                    archiver, the replayer, the operator and the peers below to the admin port.
                   type: object
                   default: {}
                   properties:
@@ -1581,6 +1594,394 @@ spec:
                               minLength: 1
                               maxLength: 253
                               pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                standby:
+                  description: >-
+                    Makes the cluster a read-only standby. A new cluster is seeded from `source`,
+                    and a running primary is demoted. Removing the field does not make a standby
+                    writable; only `promote` does.
+                  type: object
+                  x-kubernetes-validations:
+                    - rule: '!has(self.reseed) || has(self.source) || (!self.reseed.afterGap && !has(self.reseed.confirm))'
+                      message: standby.reseed requires standby.source
+                  properties:
+                    source:
+                      description: >-
+                        The cluster to follow, which must archive its log. The standby reads only
+                        the store and never connects to the source.
+                      type: object
+                      required: [storage]
+                      x-kubernetes-validations:
+                        - rule: has(self.clusterName) || has(self.clusterID)
+                          message: standby.source must set clusterName or clusterID
+                      properties:
+                        storage:
+                          description: >-
+                            The source's `spec.backup.storage`, to which read access is enough. Set
+                            exactly one of `s3`, `gcs`, `azure` and `pvc`.
+                          type: object
+                          x-kubernetes-validations:
+                            - rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)'
+                              message: storage must set exactly one of s3, gcs, azure and pvc
+                          properties:
+                            s3:
+                              description: A bucket in Amazon S3 or in an S3-compatible object
+                                store.
+                              type: object
+                              required: [bucket]
+                              properties:
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 63
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                region:
+                                  description: The region of the bucket.
+                                  type: string
+                                  default: us-east-1
+                                  minLength: 1
+                                  maxLength: 64
+                                  pattern: '^[-A-Za-z0-9_.]*$'
+                                endpoint:
+                                  description: >-
+                                    The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                                    Leave it empty for Amazon S3.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  x-kubernetes-validations:
+                                    - rule: self == '' || (isURL(self) && url(self).getScheme()
+                                        in ['http', 'https'])
+                                      message: endpoint must be a URL that begins with http://
+                                        or https://
+                                forcePathStyle:
+                                  description: >-
+                                    Put the bucket name in the URL path instead of the host name.
+                                    Most self-hosted servers require this.
+                                  type: boolean
+                                  default: false
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with the keys `access-key-id` and
+                                        `secret-access-key`, and optionally `session-token` and
+                                        `ca.crt`. If empty, the pod uses the credentials that
+                                        its environment provides.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
+                            gcs:
+                              description: A bucket in Google Cloud Storage.
+                              type: object
+                              required: [bucket]
+                              properties:
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 222
+                                  pattern: '^[A-Za-z0-9][-A-Za-z0-9._:]*$'
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of a private endpoint or an emulator. Leave it empty for
+                                    the public endpoint.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with a service account key under
+                                        `service-account.json`. If empty, the pod uses its workload
+                                        identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
+                            azure:
+                              description: A container in Azure Blob Storage.
+                              type: object
+                              required: [account, container]
+                              properties:
+                                account:
+                                  description: The name of the storage account.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 24
+                                  pattern: '^[a-z0-9]+$'
+                                container:
+                                  description: The name of the container, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 63
+                                  pattern: '^[-$a-z0-9]+$'
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of the account's blob service. If empty, it is
+                                    `https://<account>.blob.core.windows.net`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with the key `account-key` or
+                                        `sas-token`. If empty, the pod uses its workload identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                      pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                                      pattern: '^[-._a-zA-Z0-9]+$'
+                            pvc:
+                              description: >-
+                                An existing PersistentVolumeClaim (PVC) that the backup and restore
+                                Jobs mount. Log archiving requires the access mode ReadWriteMany.
+                              type: object
+                              required: [claimName]
+                              properties:
+                                claimName:
+                                  description: The name of the PVC, in the same namespace.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                  pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
+                                subPath:
+                                  description: >-
+                                    A relative directory within the volume. If empty, the root
+                                    of the volume is used.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  x-kubernetes-validations:
+                                    - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                                      message: subPath must be a relative path without . or ..
+                                        components
+                            encryption:
+                              description: >-
+                                Encrypt and authenticate backups and archived log segments. Objects that
+                                none of the keys authenticates are refused. If a backup or a restore omits
+                                this, the keys in its cluster's `spec.backup.storage` are used.
+                              type: object
+                              required: [secretName]
+                              properties:
+                                secretName:
+                                  description: >-
+                                    The name of a Secret in which every entry is a key of 64 hex digits.
+                                    The entry `current` encrypts, and all entries decrypt. The operator
+                                    never creates, changes or deletes it. Keep a copy outside Kubernetes.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                        clusterName:
+                          description: The source, as `NAMESPACE/NAME`.
+                          type: string
+                          maxLength: 128
+                          pattern: ^[a-z0-9][-a-z0-9]*/[a-z0-9][-a-z0-9]*$
+                        clusterID:
+                          description: >-
+                            The `status.clusterID` of the source. It is needed only if the name is
+                            ambiguous.
+                          type: string
+                          pattern: ^[0-9a-f]{32}$
+                    delay:
+                      description: >-
+                        Apply only transactions that are older than this, such as `1h`. A new
+                        standby starts from the newest backup that is old enough, or else the oldest.
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]{1,6}[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: standby.delay must be at most 8760h
+                    promote:
+                      description: >-
+                        Make the standby writable, after it has applied everything in the store. The
+                        field has no effect afterwards. Removing it earlier withdraws the request.
+                      type: object
+                      required: [confirm]
+                      x-kubernetes-validations:
+                        - rule: has(self.token) || self.acceptDataLoss
+                          message: standby.promote requires the source's demotion token, or
+                            acceptDataLoss, because the source may still accept writes
+                        - rule: '!has(self.token) || (!has(self.targetTime) && !self.force)'
+                          message: standby.promote.token cannot be combined with targetTime or force
+                      properties:
+                        confirm:
+                          description: >-
+                            The standby's current `status.confirmationCode`. With any other value,
+                            the request has no effect.
+                          type: string
+                          maxLength: 16
+                          pattern: ^(primary|standby)-[0-9a-f]{8}$
+                        token:
+                          description: >-
+                            The `status.standby.demotionToken` of the demoted source. The promotion
+                            waits for the source's last entry, so no acknowledged write is lost.
+                          type: string
+                          minLength: 1
+                          maxLength: 512
+                        acceptDataLoss:
+                          description: >-
+                            Promote without a token. Writes that the source has not archived are
+                            lost, and nothing stops a source that is still running. This also undoes
+                            a demotion.
+                          type: boolean
+                          default: false
+                        targetTime:
+                          description: >-
+                            Apply no transaction after this time (RFC 3339). The request is refused
+                            if the standby has already passed it.
+                          type: string
+                          format: date-time
+                          maxLength: 40
+                          pattern: ^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$
+                        force:
+                          description: >-
+                            Promote with the data that the standby has, even if the store is
+                            unreachable, the replayer is not running or the replay has stopped.
+                          type: boolean
+                          default: false
+                    demote:
+                      description: >-
+                        Demote a cluster that was promoted earlier. Without this field, such a
+                        cluster stays writable if an old manifest is applied again.
+                      type: object
+                      required: [confirm]
+                      properties:
+                        confirm:
+                          description: >-
+                            The primary's current `status.confirmationCode`. With any other value,
+                            the request has no effect.
+                          type: string
+                          maxLength: 16
+                          pattern: ^(primary|standby)-[0-9a-f]{8}$
+                    reseed:
+                      description: >-
+                        Replace the standby's data with a new copy from the source. It serves no
+                        queries meanwhile, and its old volumes are quarantined.
+                      type: object
+                      default: {}
+                      properties:
+                        afterGap:
+                          description: >-
+                            Reseed automatically if a gap or a damaged segment has stopped the replay
+                            for a minute, and the source has a later backup.
+                          type: boolean
+                          default: false
+                        confirm:
+                          description: >-
+                            Reseed once, if this is the standby's current `status.confirmationCode`.
+                          type: string
+                          maxLength: 16
+                          pattern: ^(primary|standby)-[0-9a-f]{8}$
+                        discardWrites:
+                          description: >-
+                            Let `confirm` reseed a demoted cluster, whose own writes may exist
+                            nowhere else.
+                          type: boolean
+                          default: false
                 paused:
                   description: >-
                     Pause reconciliation. The operator changes nothing but continues to update
@@ -1716,6 +2117,52 @@ spec:
                       type: string
                     subfolder:
                       description: The `status.backupSubpath` of the earlier cluster, if it had one.
+                      type: string
+                role:
+                  description: >-
+                    `Primary` or `Standby`, as the leader last reported it. A standby refuses writes.
+                  type: string
+                confirmationCode:
+                  description: >-
+                    The value that a request in `spec.standby` must have as its `confirm`. It changes
+                    with every promotion, demotion, reseed, restore and quorum recovery.
+                  type: string
+                standby:
+                  description: The state of a standby. The condition Replaying shows its health.
+                  type: object
+                  properties:
+                    archive:
+                      description: >-
+                        The folder of the log archive that the standby follows. It is absent while a
+                        demoted cluster has writes of its own.
+                      type: string
+                    lagSeconds:
+                      description: >-
+                        The age of the data that the standby serves, including `spec.standby.delay`.
+                        It is updated when it has changed by 10 s plus a tenth of the backlog. The
+                        members' metrics have the exact value.
+                      type: integer
+                      format: int64
+                    demotionToken:
+                      description: >-
+                        The token with which another standby can be promoted without losing a write.
+                        It appears when the demoted cluster's last entry is archived.
+                      type: string
+                promotion:
+                  description: The cluster's latest promotion.
+                  type: object
+                  required: [time, lastTransactionTime]
+                  properties:
+                    time:
+                      description: When the cluster became writable.
+                      type: string
+                    lastTransactionTime:
+                      description: >-
+                        The time of the last transaction before the promotion. Later transactions of
+                        the source are not in this cluster.
+                      type: string
+                    backupName:
+                      description: The FaunaBackup that the operator created after the promotion.
                       type: string
                 restartedAt:
                   description: The last value of `spec.restartedAt`, even if that has been removed.

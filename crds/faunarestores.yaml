@@ -90,6 +90,10 @@ spec:
                     the FaunaCluster) and confirm.acceptDataLoss set to true
                 - rule: '!has(self.source.survivingMember) || has(self.target.inPlace)'
                   message: source.survivingMember requires target.inPlace
+                - rule: '!has(self.source.standby) || (has(self.source.external) && has(self.target.inPlace)
+                    && !has(self.source.targetTime) && !has(self.source.targetIndex))'
+                  message: source.standby requires source.external and target.inPlace, and cannot be
+                    combined with targetTime or targetIndex
               properties:
                 source:
                   description: >-
@@ -455,6 +459,11 @@ spec:
                       type: integer
                       format: int64
                       minimum: 1
+                    standby:
+                      description: >-
+                        Seed a standby of the cluster in `external` instead of restoring a primary.
+                        The operator sets this for `spec.standby.reseed` of a FaunaCluster.
+                      type: boolean
                 target:
                   description: >-
                     Where to restore the data. Set exactly one of `inPlace` and `newCluster`.

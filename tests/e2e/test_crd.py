@@ -42,7 +42,16 @@ def manifest(name: str = "orders", **spec: Any) -> str:
     )
 
 
+STORE = {"s3": {"bucket": "backups"}}
+PROMOTE = {"confirm": "standby-0123abcd"}
 INVALID_SPECS = [
+    ({"standby": {"source": {"storage": STORE}}}, "must set clusterName or clusterID"),
+    ({"standby": {"source": {"storage": STORE, "clusterName": "orders"}}}, "source.clusterName"),
+    ({"standby": {"delay": "9000h"}}, "delay must be at most 8760h"),
+    ({"standby": {"reseed": {"afterGap": True}}}, "reseed requires standby.source"),
+    ({"standby": {"promote": {"acceptDataLoss": True}}}, "spec.standby.promote.confirm"),
+    ({"standby": {"promote": PROMOTE}}, "requires the source's demotion token"),
+    ({"standby": {"promote": {**PROMOTE, "token": "t", "force": True}}}, "cannot be combined"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),
@@ -123,6 +132,19 @@ def test_cluster_id_and_bootstrapped_are_immutable(crd: Cluster, namespace: str)
         patch_status(crd, namespace, {"clusterID": "bb"})
     with pytest.raises(CommandFailed, match="bootstrapped cannot change from true to false"):
         patch_status(crd, namespace, {"bootstrapped": False})
+
+
+def test_source_cannot_be_removed_from_a_standby_that_is_being_seeded(
+    crd: Cluster, namespace: str
+) -> None:
+    standby = {"source": {"storage": STORE, "clusterName": "east/orders"}}
+    crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(standby=standby))
+    patch_status(crd, namespace, {"clusterID": "aa", "bootstrapped": False})
+    patch = ("patch", "-n", namespace, "fauna", "orders", "--type=merge", "-p")
+    with pytest.raises(CommandFailed, match="cannot be added or removed"):
+        crd.kubectl(*patch, '{"spec": {"standby": null}}')
+
+    crd.kubectl(*patch, '{"spec": {"standby": {"source": {"clusterName": "north/orders"}}}}')
 
 
 def patch_status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> None:

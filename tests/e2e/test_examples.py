@@ -74,7 +74,9 @@ def test_every_example_works_with_only_its_placeholders_replaced(
 
     with backup_store(kubernetes, namespace, tmp_path) as server:
         server.url("backups")
-        files = sorted({path.name for path in EXAMPLES.glob("*.yaml")} - {"quorum-loss.yaml"})
+        # test_standby.py applies standby.yaml, which needs a second namespace.
+        separate = {"quorum-loss.yaml", "standby.yaml"}
+        files = sorted({path.name for path in EXAMPLES.glob("*.yaml")} - separate)
         for manifest in [each for file in files for each in apply(file, server.endpoint)]:
             status = await_status(manifest)
             assert "True" == deploy.condition(status, "Ready"), deploy.describe(status)

@@ -130,6 +130,8 @@ groups:
       - alert: FaunaClusterNeverBackedUp
         expr: |-
           max by (namespace, name) (fauna_cluster_replicas_desired)
+          # The data of a standby is in the backups of its source.
+          unless on (namespace, name) fauna_cluster_condition{condition="Replaying"}
           unless on (namespace, name) fauna_cluster_last_recoverable_timestamp_seconds
           unless on (namespace, name) fauna_backup_last_completed_timestamp_seconds
           unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1
@@ -177,9 +179,25 @@ groups:
         annotations:
           summary: 'FaunaScheduledBackup {{ $labels.namespace }}/{{ $labels.name }} cannot create backups: {{ $labels.reason }}'
           runbook_url: RUNBOOKS/FaunaScheduleBlocked.md
+      - alert: FaunaStandbyNotReplaying
+        expr: |-
+          max by (namespace, name) (fauna_cluster_condition{condition="Replaying", status="False"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The standby {{ $labels.namespace }}/{{ $labels.name }} is not applying the log of its source'
+          runbook_url: RUNBOOKS/FaunaStandbyNotReplaying.md
+      - alert: FaunaStandbyLagging
+        expr: |-
+          max by (namespace, fauna_dev_cluster) (faunadb_standby_lag_seconds - faunadb_standby_delay_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The standby {{ $labels.namespace }}/{{ $labels.fauna_dev_cluster }} is more than a minute behind its source'
+          runbook_url: RUNBOOKS/FaunaStandbyLagging.md
       - alert: FaunaDatabaseNotReady
         expr: |-
-          max by (namespace, name) (fauna_database_ready{reason!~"BuildingIndexes|ClusterHibernated"}) == 0
+          max by (namespace, name) (fauna_database_ready{reason!~"BuildingIndexes|ClusterHibernated|ClusterIsStandby"}) == 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -78,7 +78,7 @@ true
 - apiGroups: [batch]   # patch suspends a finished Job that a sidecar keeps running
   resources: [jobs]
   verbs: [get, list, watch, create, patch, delete]
-- apiGroups: [apps]   # the log archiver
+- apiGroups: [apps]   # the log archiver, and the replayer of a standby
   resources: [deployments]
   verbs: [get, create, patch, delete]
 - apiGroups: [""]

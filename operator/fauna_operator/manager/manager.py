@@ -133,6 +133,7 @@ def _work_queue(
                 wall_clock=clock,
                 changes=changes,
                 fleet=fleet,
+                read_report=partial(read_report, admin_session, key[0]),
                 policy=policy,
             ),
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key, clock, policy=policy),

@@ -12,6 +12,7 @@ from typing import Literal
 
 import msgspec
 
+from fauna_operator.model.desired import Promote
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.observed import ConfigurationId
@@ -199,6 +200,25 @@ class EnableWrites(msgspec.Struct, frozen=True, tag=True):
         return f"enable writes with {self.voters} voters"
 
 
+class DemoteCluster(msgspec.Struct, frozen=True, tag=True):
+    """Make the cluster a standby, if the FaunaCluster is unchanged."""
+
+    leader: int
+
+    def __str__(self) -> str:
+        return "demote the cluster"
+
+
+class PromoteCluster(msgspec.Struct, frozen=True, tag=True):
+    """Ask a standby to become a primary, if the FaunaCluster is unchanged."""
+
+    leader: int
+    request: Promote
+
+    def __str__(self) -> str:
+        return "promote the cluster"
+
+
 class RecordTemplate(msgspec.Struct, frozen=True, tag=True):
     """Write the template history, which is needed to roll back a failed rollout."""
 
@@ -267,6 +287,8 @@ Action = (
     | IssueCertificate
     | InitializeCluster
     | EnableWrites
+    | DemoteCluster
+    | PromoteCluster
     | ChangeMembership
     | TransferLeadership
     | DrainMember

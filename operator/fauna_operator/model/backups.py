@@ -290,4 +290,5 @@ class ArchiverReport(msgspec.Struct, frozen=True):
 
     cluster_id: str
     incarnation: int = 0
+    archived_index: int = 0
     recovery: Recovery = Recovery()

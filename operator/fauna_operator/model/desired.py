@@ -268,6 +268,48 @@ class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
     existing_backups: str = "Stop"
 
 
+class StandbySource(msgspec.Struct, frozen=True, rename="camel"):
+    """The cluster that a standby follows, and the store with its backups and its log archive."""
+
+    storage: BackupStore
+    cluster_name: str = ""  # "namespace/name"
+    cluster_id: str = msgspec.field(name="clusterID", default="")
+
+
+class Promote(msgspec.Struct, frozen=True, rename="camel"):
+    """A request to make a standby writable."""
+
+    confirm: str
+    token: str = ""
+    accept_data_loss: bool = False
+    target_time: str = ""
+    force: bool = False
+
+
+class Demote(msgspec.Struct, frozen=True):
+    """A request to make a cluster that was promoted a standby again."""
+
+    confirm: str
+
+
+class Reseed(msgspec.Struct, frozen=True, rename="camel"):
+    """When to replace a standby's data with a new copy from its source."""
+
+    after_gap: bool = False
+    confirm: str = ""
+    discard_writes: bool = False
+
+
+class Standby(msgspec.Struct, frozen=True, rename="camel"):
+    """The settings of a standby. See `controllers/cluster/role.py` for the `confirm` fields."""
+
+    source: StandbySource | None = None
+    delay: str = ""
+    promote: Promote | None = None
+    demote: Demote | None = None
+    reseed: Reseed = Reseed()
+
+
 class Spec(msgspec.Struct, frozen=True, rename="camel"):
     """The spec of a FaunaCluster. Unknown fields are ignored, since the API server prunes them."""
 
@@ -290,6 +332,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     maintenance_window: MaintenanceWindow = MaintenanceWindow()
     bootstrap: Bootstrap = Bootstrap()
     backup: Backups = Backups()
+    standby: Standby | None = None
     paused: bool = False
     hibernated: bool = False
     restarted_at: str = ""  # part of the pod template, so any change restarts the members
@@ -308,6 +351,16 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     def read_replicas(self) -> int:
         """Return the number of members that replicate the log but do not vote."""
         return self.replicas - self.voters
+
+    @property
+    def standby_source(self) -> StandbySource | None:
+        """Return the cluster to follow while this one is a standby, or None."""
+        return self.standby.source if self.standby is not None else None
+
+    @property
+    def standby_delay_s(self) -> int:
+        """Return how old a transaction must be before a standby applies it."""
+        return int(seconds(self.standby.delay)) if self.standby is not None else 0
 
 
 def parse_spec(fields: Mapping[str, Any], default_image: str) -> Spec:

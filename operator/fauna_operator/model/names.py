@@ -21,6 +21,7 @@ QUARANTINED = f"{GROUP}/quarantined"
 BACKUP = f"{GROUP}/backup"
 SCHEDULE = f"{GROUP}/schedule"
 AUTO_RESTORE = "auto-restore"  # the component of a FaunaRestore that the operator created
+RESEED = "reseed"  # the component of a FaunaRestore that `spec.standby.reseed` caused
 BASE_BACKUP = "base-backup"  # the component of a FaunaBackup that makes a cluster recoverable
 DATABASE = f"{GROUP}/database"
 MANAGED_BY = "app.kubernetes.io/managed-by"
@@ -45,6 +46,8 @@ TEMPLATE_HASH = f"{GROUP}/template-hash"
 REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
 CERTIFICATE_REFRESH = f"{GROUP}/certificate-refresh"  # on a pod: "<fingerprint> <Unix time>"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # as set by `kubectl rollout restart`
+
+PRIMARY, STANDBY = "Primary", "Standby"  # the values of a FaunaCluster's `status.role`
 
 CLIENT_PORT = 8443
 ADMIN_PORT = 8444
@@ -91,6 +94,11 @@ def digest(manifest: object) -> str:
 def client_secret(cluster: str, role: str) -> str:
     """Return the name of the Secret with a cluster's client certificate for one role."""
     return f"{cluster}-{role}-tls"
+
+
+def replayer(cluster: str) -> str:
+    """Return the name of the Deployment that replays the source's log into a standby."""
+    return f"{cluster}-replay"
 
 
 def backup_check_job(desired: Desired) -> str:

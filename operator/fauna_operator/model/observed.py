@@ -8,18 +8,20 @@ in time are in Unix seconds unless noted otherwise.
 """
 
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
+from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
     Certificate,
     CertificateUser,
     LoadedCertificates,
 )
-from fauna_operator.model.desired import DEFAULT_IMAGE, Spec
+from fauna_operator.model.desired import DEFAULT_IMAGE, Promote, Spec
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import RestoreRequest
@@ -181,6 +183,45 @@ class Disk(msgspec.Struct, frozen=True):
     snapshot_lacking_bytes: int = 0  # the missing space, if it keeps refusing snapshots
 
 
+class ReplayReport(msgspec.Struct, frozen=True):
+    """The replayer's latest report to the leader of a standby."""
+
+    state: Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z_]{0,63}\Z")]  # such as "archive_gap"
+    message: str = ""
+    has_later_backup: bool = False  # a new copy of the source would get past a gap or damage
+    age_ms: int = 0
+
+    def __post_init__(self) -> None:
+        # A long error of the store must not make the leader's whole response invalid.
+        msgspec.structs.force_setattr(self, "message", truncated(self.message))
+
+
+class StandbyRecord(msgspec.Struct, frozen=True):
+    """The replicated state of a standby."""
+
+    source: str  # the folder of the archive that it follows; "" while it has writes of its own
+    index: int = 0  # of the source's last replayed entry, or else of its own demotion
+    lag_ms: int = 0
+    token: str = ""  # the demotion token with which the data ends, if any
+    replay: ReplayReport | None = None  # None unless a replayer has reported to this leader
+
+
+class PromotionRecord(msgspec.Struct, frozen=True):
+    """A cluster's latest promotion."""
+
+    ts: Micros
+    last_ts: Micros  # of the last transaction before it
+
+
+class PromotionResponse(msgspec.Struct, frozen=True):
+    """The leader's response to the last request for a promotion that it did not carry out."""
+
+    request: Promote
+    is_pending: bool  # False if it was refused
+    message: str
+    age_s: float = 0.0
+
+
 class MemberResponse(msgspec.Struct, frozen=True):
     """The fields that the operator uses from a member's response to `GET /cluster`."""
 
@@ -212,6 +253,8 @@ class MemberResponse(msgspec.Struct, frozen=True):
     root_secrets: LoadedRootSecrets | None = None  # None if its file has no generation
     serving: str | None = None  # such as "serving", "catching_up" or "no_leader"
     blocks_election: bool = False  # it has no state, but a newer log than a candidate
+    standby: StandbyRecord | None = None  # None on a primary
+    promotion: PromotionRecord | None = None
 
     @property
     def has_state(self) -> bool:
@@ -290,7 +333,7 @@ class UnclaimedVolume(msgspec.Struct, frozen=True):
 
 
 class BaseBackup(msgspec.Struct, frozen=True):
-    """The FaunaBackup that the operator takes after a restore."""
+    """The FaunaBackup that the operator takes after a restore or a promotion."""
 
     created: float
     finished: bool  # completed or failed
@@ -342,11 +385,16 @@ class Observed(msgspec.Struct, frozen=True):
     watermarks: Mapping[int, Watermark] = {}  # by member ID, including unreachable members
     restore_requests: tuple[RestoreRequest, ...] = ()  # the accepted FaunaRestores of this cluster
     jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster
-    base_backup: BaseBackup | None = None  # read only until the cluster accepts writes
+    base_backup: BaseBackup | None = None  # read only while one is due
     # Read only if automatic restores are enabled and no member reports data.
     auto_restore: RestoreRequest | None = None
     # Read in the same case, and while the status has no identity; None if unknown.
     unclaimed_volumes: tuple[UnclaimedVolume, ...] | None = None
+    reseed: RestoreRequest | None = None  # read only if the spec allows or requests one
+    replay_gap_s: float = 0.0  # how long the replay has been stopped where a reseed would help
+    replayer_problem: Problem | None = None  # read only while no replayer reports
+    archived_index: int = 0  # of this incarnation; read only while a demotion token waits for it
+    promotion_response: PromotionResponse | None = None
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod

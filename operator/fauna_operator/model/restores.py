@@ -61,6 +61,7 @@ class RestoreSource(msgspec.Struct, frozen=True, rename="camel"):
     surviving_member: SurvivingMember | None = None
     target_time: str = ""
     target_index: int | None = None
+    standby: bool = False  # seed a standby of `external` instead of restoring a primary
 
 
 class InPlace(msgspec.Struct, frozen=True, rename="camel"):
@@ -185,6 +186,12 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def from_survivor(self) -> bool:
         """Return whether the source is a surviving member rather than a backup."""
         return self.spec.source.surviving_member is not None
+
+    def possible_loss(self, last_write_us: int, now: float) -> DataLoss | None:
+        """Return the writes that it discards. A standby replays them, and a copy discards none."""
+        if self.spec.source.standby or self.spec.target.in_place is None:
+            return None
+        return DataLoss.between(last_write_us, now)
 
     @property
     def accepts_data_loss(self) -> bool:

@@ -1,4 +1,4 @@
-"""Manifests for the backup Job, the Job that deletes backup data, and the log archiver.
+"""Manifests for the Jobs that take and delete backups, the log archiver and a standby's replayer.
 
 The pods receive Secrets as files, and their labels match no member selector and no Service. A Job
 is owned by its FaunaBackup and is deleted with it. Exit code 64 means invalid arguments, so it
@@ -10,7 +10,7 @@ from typing import Any
 
 from fauna_operator.model import Desired, names
 from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
-from fauna_operator.model.certificates import BACKUP
+from fauna_operator.model.certificates import BACKUP, REPLAY
 from fauna_operator.model.conditions import has_foreign_status, has_quorum
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import parse_spec, seconds
@@ -160,26 +160,14 @@ def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     """Return the single-pod Deployment that checks the store and, if enabled, archives the log."""
     assert cluster.storage is not None, "a cluster without storage has no archiver"
-    members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
     args = [
         "archive",
-        f"--members={members}",
-        f"--tls-dir={TLS_DIR}",
-        f"--cluster-id={cluster.cluster_id}",
+        *_member_args(cluster),
         f"--cluster-name={desired.namespace}/{desired.name}",
         f"--listen=:{names.ARCHIVE_PORT}",
         *(() if desired.spec.backup.archive.enabled else ("--check-only",)),
     ]
-    tls = {"secretName": tls_secret(desired.name), "defaultMode": 0o440}
-    pod = _store_pod(
-        PodSettings.of_members(desired.spec),
-        cluster.storage,
-        args,
-        [{"name": "tls", "secret": tls}],
-        [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
-        kind="archive",
-    )
-    pod["restartPolicy"] = "Always"
+    pod = _permanent_pod(desired, cluster.storage, args, BACKUP)
     (container,) = pod["containers"]
     container["ports"] = [{"name": "archive", "containerPort": names.ARCHIVE_PORT}]
     container["readinessProbe"] = {
@@ -187,11 +175,50 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "periodSeconds": 5,
         "timeoutSeconds": 5,
     }
-    labels = {**names.labels(desired), names.COMPONENT: "archive"}
+    return _deployment(desired, f"{desired.name}-archive", "archive", pod)
+
+
+def replay_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
+    """Return the single-pod Deployment that replays the source's log archive into a standby."""
+    source = desired.spec.standby_source
+    assert source is not None, "a standby without a source has no replayer"
+    flags = {"--from-cluster": source.cluster_name, "--from-cluster-id": source.cluster_id}
+    args = [
+        "replay",
+        *_member_args(cluster),
+        *(f"{flag}={value}" for flag, value in flags.items() if value),
+        f"--delay={desired.spec.standby_delay_s}",
+    ]
+    pod = _permanent_pod(desired, source.storage.with_keys_of(cluster.storage), args, REPLAY)
+    return _deployment(desired, names.replayer(desired.name), "replay", pod)
+
+
+def _member_args(cluster: SourceCluster) -> list[str]:
+    members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
+    return [f"--members={members}", f"--tls-dir={TLS_DIR}", f"--cluster-id={cluster.cluster_id}"]
+
+
+def _permanent_pod(desired: Desired, storage: BackupStore, args: list[str], role: str) -> Manifest:
+    """Return the `spec` of the archiver's or the replayer's pod, with the certificate of `role`."""
+    tls = {"secretName": names.client_secret(desired.name, role), "defaultMode": 0o440}
+    pod = _store_pod(
+        PodSettings.of_members(desired.spec),
+        storage,
+        args,
+        [{"name": "tls", "secret": tls}],
+        [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
+        kind="archive",
+        writes=role == BACKUP,
+    )
+    return {**pod, "restartPolicy": "Always"}
+
+
+def _deployment(desired: Desired, name: str, component: str, pod: Manifest) -> Manifest:
+    labels = names.labels(desired, component=component)
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
         "replicas": 1,
-        "strategy": {"type": "Recreate"},  # two pods would store every entry twice
+        "strategy": {"type": "Recreate"},  # two archivers would store every entry twice
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
@@ -199,7 +226,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {
-            "name": f"{desired.name}-archive",
+            "name": name,
             "namespace": desired.namespace,
             "labels": labels,
             "ownerReferences": [names.owner(desired, controller=True)],
@@ -276,9 +303,10 @@ def _store_pod(
     mounts: list[Manifest],
     *,
     kind: str = "backup",
+    writes: bool = True,
 ) -> Manifest:
-    """Return the `spec` of a pod that writes to `storage`."""
-    access = store_access(storage.as_dict, writes=True)
+    """Return the `spec` of a pod that uses `storage`."""
+    access = store_access(storage.as_dict, writes=writes)
     volumes, mounts = [*volumes, *access.volumes], [*mounts, *access.mounts]
     if kind != "archive":  # an `emptyDir` in a permanent pod would block `kubectl drain`
         volumes.append({"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}})

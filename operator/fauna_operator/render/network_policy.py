@@ -2,8 +2,8 @@
 
     client port   any source
     peer port     the cluster's members
-    admin port    the cluster's members, backup Jobs and log archiver, the operator, and the peers
-                  in `spec.networkPolicy`
+    admin port    the cluster's members, backup Jobs, log archiver and replayer, the operator, and
+                  the peers in `spec.networkPolicy`
 
 Note: the kubelet's probes and `kubectl port-forward` need no rule. Kubernetes always allows traffic
 from a pod's own node.
@@ -14,7 +14,7 @@ from typing import Any
 from fauna_operator.model import Desired, names
 from fauna_operator.model.objects import Manifest
 
-ADMIN_COMPONENTS = ("archive", "backup", "member")
+ADMIN_COMPONENTS = ("archive", "backup", "member", "replay")
 OPERATOR_NAMESPACE = f"{names.GROUP}/operator-namespace"  # an annotation of the policy
 
 

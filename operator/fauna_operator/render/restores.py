@@ -10,7 +10,7 @@ differ from a member's, so Services and the PodDisruptionBudget do not select it
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
-from fauna_operator.model.desired import seconds
+from fauna_operator.model.desired import StandbySource, seconds
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
 from fauna_operator.render.customize import pod_template
@@ -39,6 +39,7 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
     owner: RestoreRequest | None  # None if the FaunaCluster owns the Job
     accept_data_loss: bool = False  # whether "latest" may leave out writes that the store shows
     finished_ttl_s: int | None = None  # None keeps a finished Job
+    standby: bool = False  # seed a standby
 
 
 def restore_pvc(
@@ -55,10 +56,9 @@ def base_backup_name(desired: Desired, identity: ClusterIdentity) -> str:
     return f"{_incarnation_name(desired, identity)}-base"
 
 
-def base_backup(desired: Desired, name: str, *, is_open: bool) -> Manifest:
-    """Return a base backup. A cluster is not open from a restore until it accepts writes."""
-    # The other members of a restored cluster may still be joining.
-    options = {} if is_open else {"target": "Leader", "allowUnhealthyCluster": True}
+def base_backup(desired: Desired, name: str, *, requires_health: bool) -> Manifest:
+    """Return a base backup. After a restore or a promotion, some members may still be missing."""
+    options = {} if requires_health else {"target": "Leader", "allowUnhealthyCluster": True}
     return {
         "apiVersion": names.API_VERSION,
         "kind": "FaunaBackup",
@@ -76,22 +76,54 @@ def auto_restore_name(desired: Desired, identity: ClusterIdentity) -> str:
     return f"{_incarnation_name(desired, identity)}-auto"
 
 
-def auto_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
-    """Return the in-place FaunaRestore of the current incarnation's latest recoverable point."""
+def auto_restore(
+    desired: Desired, identity: ClusterIdentity, *, as_standby: bool = False
+) -> Manifest:
+    """Return the in-place FaunaRestore that follows the loss of every volume.
+
+    It restores the incarnation's latest recoverable point, or seeds a standby from its source.
+    """
     storage = desired.spec.backup.storage
     assert storage is not None, "the CRD requires storage if automatic restores are enabled"
-    source = ExternalBackup(storage, identity.cluster_id, incarnation=identity.incarnation)
+    own = ExternalBackup(storage, identity.cluster_id, incarnation=identity.incarnation)
+    latest = {"external": msgspec.to_builtins(own), "targetTime": LATEST}
+    name, source = auto_restore_name(desired, identity), _seed(desired) if as_standby else latest
+    return _in_place_restore(desired, name, names.AUTO_RESTORE, source)
+
+
+def reseed_name(desired: Desired, identity: ClusterIdentity) -> str:
+    """Return the name of the FaunaRestore that replaces a standby's current incarnation."""
+    return f"{_incarnation_name(desired, identity)}-seed"
+
+
+def reseed_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
+    """Return the in-place FaunaRestore that seeds a standby again."""
+    return _in_place_restore(desired, reseed_name(desired, identity), names.RESEED, _seed(desired))
+
+
+def source_backups(source: StandbySource) -> ExternalBackup:
+    """Return the backups from which a standby of `source` is seeded."""
+    return ExternalBackup(source.storage, source.cluster_id, cluster_name=source.cluster_name)
+
+
+def _seed(desired: Desired) -> Manifest:
+    source = desired.spec.standby_source
+    assert source is not None, "only a standby with a source is seeded"
+    return {"external": msgspec.to_builtins(source_backups(source)), "standby": True}
+
+
+def _in_place_restore(desired: Desired, name: str, component: str, source: Manifest) -> Manifest:
     return {
         "apiVersion": names.API_VERSION,
         "kind": "FaunaRestore",
         "metadata": {
-            "name": auto_restore_name(desired, identity),
+            "name": name,
             "namespace": desired.namespace,
-            "labels": names.labels(desired, component=names.AUTO_RESTORE),
+            "labels": names.labels(desired, component=component),
             "ownerReferences": [names.owner(desired)],
         },
         "spec": {
-            "source": {"external": msgspec.to_builtins(source), "targetTime": LATEST},
+            "source": source,
             "target": {"inPlace": {"clusterName": desired.name, "safetyBackup": False}},
             "confirm": {"clusterUID": desired.uid, "acceptDataLoss": True},
         },
@@ -100,8 +132,16 @@ def auto_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
 
 def is_automatic(resource: Object) -> bool:
     """Return whether a FaunaRestore was created by the operator after a total loss."""
-    labels = resource["metadata"].get("labels") or {}
-    return bool(labels.get(names.COMPONENT) == names.AUTO_RESTORE)
+    return _component(resource) == names.AUTO_RESTORE
+
+
+def is_reseed(resource: Object) -> bool:
+    """Return whether a FaunaRestore was created by the operator for `spec.standby.reseed`."""
+    return _component(resource) == names.RESEED
+
+
+def _component(resource: Object) -> str:
+    return str((resource["metadata"].get("labels") or {}).get(names.COMPONENT, ""))
 
 
 def _incarnation_name(desired: Desired, identity: ClusterIdentity) -> str:
@@ -204,6 +244,8 @@ def _job(
         arguments["--target-time"] = job_spec.target_time
     if job_spec.accept_data_loss:
         arguments["--accept-data-loss"] = ""
+    if job_spec.standby:
+        arguments |= {"--standby": "", "--delay": str(desired.spec.standby_delay_s)}
     owner = names.owner(desired, controller=True)
     if job_spec.owner is not None:
         owner = names.controller_owner("FaunaRestore", job_spec.owner.name, job_spec.owner.uid)

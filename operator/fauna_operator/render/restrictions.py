@@ -56,6 +56,8 @@ class Restrictions(msgspec.Struct, frozen=True):
         """Check a FaunaCluster. `spec.bootstrap` has no effect once it is `bootstrapped`."""
         errors = [self.template_error(spec, kind) for kind in KINDS]
         errors.append(self.store_error(spec.backup.storage))
+        if spec.standby_source is not None:
+            errors.append(self.store_error(spec.standby_source.storage))
         if not bootstrapped:
             errors.append(self.store_error(spec.bootstrap.restore.storage))
         return next(filter(None, errors), "")

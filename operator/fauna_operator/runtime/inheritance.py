@@ -63,9 +63,12 @@ async def outdated_patches(kube: KubernetesReader, cluster: Object) -> list[Mani
     namespace, name = cluster["metadata"]["namespace"], cluster["metadata"]["name"]
     managed = {names.MANAGED_BY: names.OPERATOR}
     selector = {**managed, names.CLUSTER: name}
-    archiver = await kube.get("Deployment", namespace, f"{name}-archive")
-    is_own = archiver and selector.items() <= archiver["metadata"].get("labels", {}).items()
-    items = [archiver] if archiver and is_own else []
+    items = [
+        item
+        for deployment in (f"{name}-archive", names.replayer(name))
+        if (item := await kube.get("Deployment", namespace, deployment))
+        if selector.items() <= item["metadata"].get("labels", {}).items()
+    ]
     for database in await kube.find("FaunaDatabase", namespace):
         if database["spec"]["clusterRef"]["name"] == name:
             labels = {**managed, names.DATABASE: database["metadata"]["name"]}

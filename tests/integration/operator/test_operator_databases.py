@@ -494,6 +494,18 @@ def test_database_waits_for_a_hibernated_cluster_and_keeps_its_secrets(shop: Sce
     assert ("Secret", "shop-app") in shop.kube.objects
 
 
+def test_only_the_address_in_the_secrets_is_updated_on_a_standby(shop: Scenario) -> None:
+    shop.converge()
+    before = dict(shop.kube.objects["Secret", "shop-app"]["data"])
+    shop.kube.objects["FaunaCluster", "orders"].setdefault("status", {})["role"] = "Standby"
+    shop.spec["endpoint"] = "https://west.example"
+    shop.spec["keys"][0]["revision"] = 2
+
+    assert "ClusterIsStandby" == shop.converge()["reason"]
+    after = shop.kube.objects["Secret", "shop-app"]["data"]
+    assert ["FAUNA_ENDPOINT"] == [entry for entry in before if before[entry] != after[entry]]
+
+
 def test_duplicate_resource_neither_changes_nor_deletes_the_database(shop: Scenario) -> None:
     shop.declare("another")["spec"]["reclaimPolicy"] = "Delete"
 

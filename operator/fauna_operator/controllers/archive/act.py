@@ -1,4 +1,4 @@
-"""API writes for the archive controller: the backup certificate, the archiver and backups."""
+"""API writes for the archive controller: client certificates, Deployments and backups."""
 
 from base64 import b64encode
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from typing import assert_never
 
 from fauna_operator import pki
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.controllers.archive.plan import ROLE, Action, IssueBackupCertificate
+from fauna_operator.controllers.archive.plan import Action, IssueClientCertificate
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.objects import secret_data
@@ -26,7 +26,7 @@ class Actor:
     async def perform(self, action: Action) -> None:
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
         match action:
-            case IssueBackupCertificate():
+            case IssueClientCertificate():
                 await self._issue_certificate(action)
             case Apply():
                 await self.writer.apply(action.manifest)
@@ -37,14 +37,16 @@ class Actor:
             case _:
                 assert_never(action)
 
-    async def _issue_certificate(self, action: IssueBackupCertificate) -> None:
+    async def _issue_certificate(self, action: IssueClientCertificate) -> None:
         desired = self.desired
         stored = await self.kube.get("Secret", desired.namespace, f"{desired.name}-ca")
         if stored is None or not belongs_to_cluster(stored, desired.name):
             raise Stale(f"the CA Secret {desired.name}-ca no longer exists")
         ca_secret = secret_data(stored)
         ca, bundle = pki.signer(ca_secret), pki.bundle(ca_secret)
-        issued = pki.issue(ca, cluster_id=action.cluster_id, names=(), now=self.now, role=ROLE)
+        issued = pki.issue(
+            ca, cluster_id=action.cluster_id, names=(), now=self.now, role=action.role
+        )
         files = {"ca.crt": bundle, "tls.crt": issued.certificate, "tls.key": issued.key}
         manifest = {
             "apiVersion": "v1",
@@ -52,7 +54,7 @@ class Actor:
             "metadata": {
                 "name": action.name,
                 "namespace": desired.namespace,
-                "labels": {**names.labels(desired), names.COMPONENT: ROLE},
+                "labels": {**names.labels(desired), names.COMPONENT: action.role},
                 "ownerReferences": [names.owner(desired)],
             },
             "type": "Opaque",

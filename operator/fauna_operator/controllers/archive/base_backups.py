@@ -39,7 +39,7 @@ def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delet
         return deletions
     # A name is never reused, because a backup finds the data of an earlier one with its name.
     name = f"{observed.desired.name[:38].rstrip('-')}-{int(now):08x}-base"
-    return (Create(base_backup(observed.desired, name, is_open=True)), *deletions)
+    return (Create(base_backup(observed.desired, name, requires_health=True)), *deletions)
 
 
 def started_event(action: Create, observed: Observation, now: float) -> Event:

@@ -1,5 +1,7 @@
 """The input of the archive controller's planner."""
 
+from collections.abc import Mapping
+
 import msgspec
 
 from fauna_operator.model import Authorities, Certificate, Desired, names
@@ -26,12 +28,13 @@ class Observation(msgspec.Struct, frozen=True):
     desired: Desired
     status: Object = {}  # the FaunaCluster's stored status
     ca: Authorities | None = None  # None until the CA exists
-    certificate: Certificate | None = None
+    certificates: Mapping[str, Certificate] = {}  # the client certificates, by role
     backups: tuple[Backup, ...] = ()
     base_backups: frozenset[str] = frozenset()  # the names of those that the operator created
     archiver: Object | None = None  # the archiver's Deployment
     # A Deployment of that name from another FaunaCluster, as a namespace restore creates it.
     foreign_archiver: Object | None = None
+    replayer: Object | None = None  # the replayer's Deployment
     # From a pod that runs with the current spec. If it is None, `no_report` says why.
     report: ArchiverReport | None = None
     no_report: str = ""
@@ -52,6 +55,12 @@ class Observation(msgspec.Struct, frozen=True):
         """
         can_check = self.source.storage is not None and not self.store_is_exclusive
         return self.archive_enabled or can_check
+
+    @property
+    def needs_replayer(self) -> bool:
+        """Whether the cluster is a standby that has a source and is not hibernated."""
+        is_standby, spec = self.status.get("role") == names.STANDBY, self.desired.spec
+        return is_standby and spec.standby_source is not None and not spec.hibernated
 
     @property
     def uses_backups(self) -> bool:

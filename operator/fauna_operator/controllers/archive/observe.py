@@ -10,12 +10,13 @@ from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
-from fauna_operator.model import Desired, names
+from fauna_operator.model import Certificate, Desired, names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
+from fauna_operator.model.certificates import CLIENT_ROLES
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.policy import OperatorPolicy
-from fauna_operator.render.backups import parse_cluster, tls_secret
+from fauna_operator.render.backups import parse_cluster
 from fauna_operator.render.ownership import if_own, is_managed, is_owned_by
 
 
@@ -32,7 +33,10 @@ async def observe(
     try:
         async with asyncio.TaskGroup() as group:
             ca = group.create_task(kube.get("Secret", namespace, f"{desired.name}-ca"))
-            tls = group.create_task(kube.get("Secret", namespace, tls_secret(desired.name)))
+            certificates = group.create_task(_read_certificates(kube, desired))
+            replayer = group.create_task(
+                kube.get("Deployment", namespace, names.replayer(desired.name))
+            )
             backups = group.create_task(kube.find(KIND, namespace))
             archiver = group.create_task(
                 kube.get("Deployment", namespace, f"{desired.name}-archive")
@@ -47,7 +51,8 @@ async def observe(
         desired=desired,
         status=resource.get("status") or {},
         ca=pki.authorities(secret_data(if_own(ca.result(), desired.name) or {})),
-        certificate=pki.stored_certificate(secret_data(if_own(tls.result(), desired.name) or {})),
+        certificates=certificates.result(),
+        replayer=if_own(replayer.result(), desired.name),
         archiver=deployment,
         foreign_archiver=_if_foreign(archiver.result(), desired),
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
@@ -72,6 +77,15 @@ async def observe(
         why = f"the operator has no status from Deployment {desired.name}-archive: {error}"
         return msgspec.structs.replace(observed, no_report=why)
     return msgspec.structs.replace(observed, report=report)
+
+
+async def _read_certificates(kube: KubernetesReader, desired: Desired) -> dict[str, Certificate]:
+    certificates = {}
+    for role in CLIENT_ROLES:
+        item = await kube.get("Secret", desired.namespace, names.client_secret(desired.name, role))
+        if found := pki.stored_certificate(secret_data(if_own(item, desired.name) or {})):
+            certificates[role] = found
+    return certificates
 
 
 async def _is_store_exclusive(

@@ -1,4 +1,4 @@
-"""The planner for a cluster's backup certificate, log archiver and base backups.
+"""The planner for a cluster's client certificates, log archiver, replayer and base backups.
 
 Members depend on none of these, so they are reconciled separately from the cluster. All functions
 are pure.
@@ -9,48 +9,63 @@ import msgspec
 from fauna_operator.controllers.archive.base_backups import plan_base_backups
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.model import Apply, Create, Delete
-from fauna_operator.model.certificates import RENEW_BEFORE_S
-from fauna_operator.model.names import TEMPLATE_HASH
+from fauna_operator.model.certificates import BACKUP, RENEW_BEFORE_S, REPLAY
+from fauna_operator.model.names import TEMPLATE_HASH, client_secret
 from fauna_operator.model.objects import Object
-from fauna_operator.render.backups import archive_deployment, tls_secret
+from fauna_operator.render.backups import archive_deployment, replay_deployment
 from fauna_operator.render.customize import template_error
+from fauna_operator.render.ownership import is_owned_by
 
-ROLE = "backup"  # members grant this certificate role read-only access
 
-
-class IssueBackupCertificate(msgspec.Struct, frozen=True, tag=True):
-    """Issue the client certificate for backup and archiver pods into the Secret `name`."""
+class IssueClientCertificate(msgspec.Struct, frozen=True, tag=True):
+    """Issue the client certificate for one role into the Secret `name`."""
 
     name: str
     cluster_id: str
+    role: str
 
     def __str__(self) -> str:
         return f"issue certificate {self.name}"
 
 
-Action = IssueBackupCertificate | Apply | Create | Delete
+Action = IssueClientCertificate | Apply | Create | Delete
 
 
 def plan(observed: Observation, now: float) -> tuple[Action, ...]:
-    """Return the next actions: a certificate, the archiver, then backups. `now` is Unix time."""
-    source, certificate = observed.source, observed.certificate
+    """Return the next actions for the backups and for a standby. `now` is Unix time."""
     if observed.desired.spec.paused:
         return ()
     if observed.foreign_archiver is not None:
         return _delete(observed.foreign_archiver, "it writes to another cluster's archive")
-    # A certificate that exists is kept current, because a CA rotation waits for it.
-    is_needed = observed.uses_backups or certificate is not None
-    if not is_needed or observed.ca is None or not source.cluster_id:
+    if observed.ca is None or not observed.source.cluster_id:
         return ()
-    valid = (
-        certificate is not None
-        and certificate.follows(observed.ca)
-        and certificate.cluster_id == source.cluster_id
-        and certificate.not_after - now > RENEW_BEFORE_S
-    )
-    if not valid:
-        return (IssueBackupCertificate(tls_secret(source.name), source.cluster_id),)
-    return _plan_archiver(observed) or plan_base_backups(observed, now)
+    replay = _plan_certificate(observed, REPLAY, now) or _plan_replayer(observed)
+    backup = _plan_certificate(observed, BACKUP, now) or _plan_archiver(observed)
+    return (*(backup or plan_base_backups(observed, now)), *replay)
+
+
+def _plan_certificate(observed: Observation, role: str, now: float) -> tuple[Action, ...]:
+    """Issue a needed certificate. One that exists is kept current, for the sake of CA rotations."""
+    source, certificate, ca = observed.source, observed.certificates.get(role), observed.ca
+    if certificate is None:
+        is_due = observed.uses_backups if role == BACKUP else observed.needs_replayer
+    else:
+        is_current = ca and certificate.follows(ca) and certificate.cluster_id == source.cluster_id
+        is_due = not is_current or certificate.not_after - now <= RENEW_BEFORE_S
+    name = client_secret(source.name, role)
+    return (IssueClientCertificate(name, source.cluster_id, role),) if is_due else ()
+
+
+def _plan_replayer(observed: Observation) -> tuple[Action, ...]:
+    """Create or update the replayer's Deployment, or delete it if it has nothing to do."""
+    live, desired = observed.replayer, observed.desired
+    if not observed.needs_replayer:
+        return _delete(live, "the cluster follows no source")
+    if not observed.source.hosts or template_error(desired.spec, "archive"):
+        return ()
+    wanted = replay_deployment(desired, observed.source)
+    is_own = live is not None and is_owned_by(live, desired.uid)
+    return () if is_own and _template_hash(live) == _template_hash(wanted) else (Apply(wanted),)
 
 
 def _plan_archiver(observed: Observation) -> tuple[Action, ...]:

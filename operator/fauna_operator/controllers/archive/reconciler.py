@@ -1,4 +1,4 @@
-"""The reconcile loop for a cluster's backup certificate, log archiver, base backups and status."""
+"""The reconcile loop for a cluster's client certificates, archiver, replayer and base backups."""
 
 import logging
 import time
@@ -12,7 +12,7 @@ from fauna_operator.controllers.archive.act import Actor
 from fauna_operator.controllers.archive.base_backups import started_event
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
-from fauna_operator.controllers.archive.plan import Action, IssueBackupCertificate, plan
+from fauna_operator.controllers.archive.plan import Action, plan
 from fauna_operator.controllers.archive.status import (
     RECOVERABLE,
     events_for_transition,
@@ -20,7 +20,7 @@ from fauna_operator.controllers.archive.status import (
     updated_status,
 )
 from fauna_operator.errors import Refused
-from fauna_operator.model import Create, Delete, Desired, names
+from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
@@ -46,7 +46,7 @@ class ArchiveReconciler(Reconciler):
     """Reconciles the backup-related objects of one FaunaCluster.
 
     A rejected archiver is reported in the condition ArchiveHealthy, and a rejected certificate also
-    in BackupHealthy. Other errors are only logged.
+    in BackupHealthy. A rejected replayer is reported in an Event. Other errors are only logged.
     """
 
     def __init__(
@@ -66,6 +66,7 @@ class ArchiveReconciler(Reconciler):
         self._read_report = read_report
         self._metrics = metrics
         self._written_at = 0.0  # Unix time of the last status write
+        self._replayer_refusal: Event | None = None  # the last one, which is not repeated
         # The change count and the time of the last reconcile, if that one had nothing to do.
         self._idle: tuple[int, float] | None = None
 
@@ -97,6 +98,8 @@ class ArchiveReconciler(Reconciler):
             await self._write_status(writer, desired, status, now)
         if observed.needs_archiver and not observed.members_stopped:
             return SETTLING_POLL_S if _is_settling(writer.status, "False", now) else POLL_S
+        if observed.needs_replayer:
+            return POLL_S
         if count is not None and not actions and writer.status == status:
             self._idle = count, now
         return POLL_S if observed.certificate_problem else IDLE_S
@@ -116,9 +119,15 @@ class ArchiveReconciler(Reconciler):
             if isinstance(action, Create | Delete):
                 raise
             log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
-            for_certificate = isinstance(action, IssueBackupCertificate)
+            name = action.manifest["metadata"]["name"] if isinstance(action, Apply) else action.name
+            for_certificate = name == tls_secret(desired.name)
+            if not for_certificate and name != f"{desired.name}-archive":
+                event = Event("ReplayerRefused", f"cannot {action}: {refused}", warning=True)
+                if event != self._replayer_refusal:
+                    await writer.emit(event, names.labels(desired), now)
+                self._replayer_refusal = event
+                return observed
             reason = "CreateRefused" if refused.code else refused.reason
-            name = tls_secret(desired.name) if for_certificate else f"{desired.name}-archive"
             problem = Problem(name, reason, f"({refused})")
             return msgspec.structs.replace(
                 observed,

@@ -29,6 +29,7 @@ from fauna_operator.model import (
     CreateCa,
     CreateRootSecret,
     Delete,
+    DemoteCluster,
     Desired,
     DrainMember,
     EnableWrites,
@@ -36,6 +37,7 @@ from fauna_operator.model import (
     IssueCertificate,
     Observed,
     PersistIdentity,
+    PromoteCluster,
     RecordTemplate,
     ResizePvc,
     RotateCa,
@@ -45,7 +47,8 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
     names,
 )
-from fauna_operator.model.dates import iso
+from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.desired import Promote
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date
@@ -55,7 +58,15 @@ ROOT_SECRET_BYTES = 32
 RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
 LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
 
-AdminAction = EnableWrites | ChangeMembership | TransferLeadership | DrainMember | SendRootSecrets
+AdminAction = (
+    EnableWrites
+    | DemoteCluster
+    | PromoteCluster
+    | ChangeMembership
+    | TransferLeadership
+    | DrainMember
+    | SendRootSecrets
+)
 
 
 @dataclass
@@ -98,6 +109,8 @@ class Actor:
                 await self._initialize(action)
             case (
                 EnableWrites()
+                | DemoteCluster()
+                | PromoteCluster()
                 | ChangeMembership()
                 | TransferLeadership()
                 | DrainMember()
@@ -217,6 +230,8 @@ class Actor:
 
     async def _send(self, action: AdminAction) -> None:
         """Send an action's request. A member that fails does not hold up the other recipients."""
+        if isinstance(action, DemoteCluster | PromoteCluster):
+            await self.writer.fence()  # the request may have been withdrawn
         path, body = _admin_request(action)
         match action:
             case SendRootSecrets():
@@ -288,34 +303,47 @@ class Actor:
 
 def _admin_request(action: AdminAction) -> tuple[str, Object]:
     """Return the path and body of the admin API request for an action."""
+    request: tuple[str, Object]
     match action:
         case SendRootSecrets():
-            return "/root-secrets", msgspec.to_builtins(action.secrets)
+            request = "/root-secrets", msgspec.to_builtins(action.secrets)
         case DrainMember():
-            return "/cluster/drain", {}
+            request = "/cluster/drain", {}
         case EnableWrites():
-            return "/cluster/open", {"voters": action.voters}
+            request = "/cluster/open", {"voters": action.voters}
+        case DemoteCluster():
+            request = "/cluster/demote", {}
+        case PromoteCluster():
+            request = "/cluster/promote", _promotion_body(action.request)
         case TransferLeadership():
-            return "/cluster/transfer", {"to": action.to}
+            request = "/cluster/transfer", {"to": action.to}
         case ChangeMembership():
-            expected = action.expected_config
-            condition = {
-                "incarnation": expected.incarnation,
-                "term": expected.term,
-                "index": expected.index,
-                "salt": expected.salt,
-            }
-            member: Manifest = {"id": action.member_id}
-            if action.host:
-                member["name"] = action.host
-            if action.nonce:
-                member["nonce"] = action.nonce
-            body: Manifest = {"op": action.op, "member": member, "if": condition}
-            if action.outgoing:
-                body["outgoing"] = action.outgoing
-            return "/cluster/membership", body
+            request = "/cluster/membership", _membership_body(action)
         case _:
             assert_never(action)
+    return request
+
+
+def _promotion_body(request: Promote) -> Object:
+    return {
+        "token": request.token,
+        "accept_data_loss": request.accept_data_loss,
+        "target_ts": round(epoch(request.target_time) * 1e6) if request.target_time else 0,
+        "force": request.force,
+    }
+
+
+def _membership_body(action: ChangeMembership) -> Object:
+    member: Manifest = {"id": action.member_id}
+    if action.host:
+        member["name"] = action.host
+    if action.nonce:
+        member["nonce"] = action.nonce
+    condition = msgspec.to_builtins(action.expected_config)
+    body: Manifest = {"op": action.op, "member": member, "if": condition}
+    if action.outgoing:
+        body["outgoing"] = action.outgoing
+    return body
 
 
 def _metadata_patch(desired: Desired, action: Annotate) -> Manifest:

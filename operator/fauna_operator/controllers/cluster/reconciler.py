@@ -23,6 +23,7 @@ from dataclasses import dataclass
 import msgspec
 
 from fauna_operator.clients.admin_api import AdminApi
+from fauna_operator.clients.archiver_api import ReadReport
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.ca_rotation import waiting_for
@@ -33,6 +34,11 @@ from fauna_operator.controllers.cluster.observe.observe import (
     observe,
     requery_members,
 )
+from fauna_operator.controllers.cluster.observe.standby import (
+    awaits_archiver,
+    read_archived_index,
+    read_replayer_problem,
+)
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
@@ -40,8 +46,18 @@ from fauna_operator.controllers.cluster.plan.staging import QUEUED
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
 from fauna_operator.controllers.cluster.status.status import UNOBSERVED, status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale
-from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan, names
+from fauna_operator.model import (
+    Action,
+    Apply,
+    Create,
+    Desired,
+    Observed,
+    Plan,
+    PromoteCluster,
+    names,
+)
 from fauna_operator.model.objects import Key, Object
+from fauna_operator.model.observed import PromotionResponse
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
@@ -55,6 +71,7 @@ log = logging.getLogger(__name__)
 IDLE_S = 15.0  # requeue delay when there is nothing to do
 LEADER_POLL_S = 3.0  # requeue delay for the leader polls between two idle reconciles
 WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
+STANDBY_S = 1.0  # requeue delay while a standby waits; an idle one uses `LEADER_POLL_S`
 ROTATING_S = 2.0  # requeue delay while a CA rotation waits for a member
 # A ResourceQuota counts a deleted pod until its controller has caught up. A pod that exceeds the
 # quota is therefore retried this often, for about 9 s, before it counts as rejected.
@@ -90,6 +107,7 @@ class ClusterReconciler(Reconciler):
         wall_clock: Callable[[], float] | None = None,
         changes: ChangeTracker | None = None,
         fleet: Fleet | None = None,
+        read_report: ReadReport | None = None,
         policy: OperatorPolicy = DEFAULT_POLICY,
     ) -> None:
         super().__init__(kube, key, policy=policy)
@@ -100,6 +118,7 @@ class ClusterReconciler(Reconciler):
         self._clock = clock
         self._wall_clock = wall_clock
         self._members = members
+        self._read_report = read_report  # without it, no demotion token is published
         self._metrics = metrics or Metrics()
         self._timers = Timers()
         self._templates = TemplateCheck(self._kube)
@@ -174,7 +193,7 @@ class ClusterReconciler(Reconciler):
         if requeue_after_s > WAITING_S and not (decision.actions or desired.spec.paused):
             await self._propagate_metadata(writer, observed)
         cacheable = _same_except_watermarks(original, resource) and not (
-            observed.restore_requests or decision.actions
+            observed.restore_requests or decision.actions or awaits_archiver(desired, resource)
         )
         if count is not None and cacheable:
             version, current_status = (
@@ -216,12 +235,21 @@ class ClusterReconciler(Reconciler):
         """Read the cluster's state. If that keeps failing, withdraw what the status claims."""
         try:
             rejections = await self._templates.rejections(desired, resource, self._clock())
+            problem = await read_replayer_problem(self._kube, desired, resource)
+            archived_index = await read_archived_index(
+                self._kube, self._read_report, desired, resource, self._policy.member_image
+            )
             raw = await observe(self._kube, self._members, resource, desired, now=now)
         except Exception:
             await self._record_failed_observation(resource)
             raise
         self._failed_observations = 0
-        return msgspec.structs.replace(raw, template_rejections=rejections)
+        return msgspec.structs.replace(
+            raw,
+            template_rejections=rejections,
+            replayer_problem=problem,
+            archived_index=archived_index,
+        )
 
     async def _record_failed_observation(self, resource: Object) -> None:
         self._failed_observations += 1
@@ -241,13 +269,18 @@ class ClusterReconciler(Reconciler):
         try:
             await actor.perform(action)
         except Refused as refused:
+            if isinstance(action, PromoteCluster):
+                is_pending = refused.code == "promotion_pending"
+                response = PromotionResponse(action.request, is_pending, str(refused))
+                self._timers.record_promotion_response(response, self._clock())
+                return
             is_over_quota = creates_pod and QUOTA_EXCEEDED in str(refused)
             if is_over_quota and self._quota_retries < QUOTA_RETRIES_MAX:
                 self._quota_retries += 1
                 raise Stale(str(refused)) from refused
-            # The operator's own refusals are checked on every retry. Only the base backup is
-            # skipped, because writes wait for it.
-            if refused.code or rule == "take_base_backup":
+            # The operator's own refusals are checked on every retry. Only base backups are
+            # skipped, because the later rules wait for them.
+            if refused.code or rule in ("take_base_backup", "back_up_after_promotion"):
                 self._record_rejection(action, str(refused))
             raise
         if creates_pod:
@@ -320,7 +353,10 @@ class ClusterReconciler(Reconciler):
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
         if decision.waiting or unready or unconfirmed_members(observed):
             return WAITING_S
-        return ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
+        delay_s = ROTATING_S if waiting_for(desired, observed, self._now()) else IDLE_S
+        if observed.leader is not None and observed.leader.standby is not None:
+            return min(delay_s, STANDBY_S if decision.blocked else LEADER_POLL_S)
+        return delay_s
 
 
 def _same_except_watermarks(first: Object, second: Object) -> bool:

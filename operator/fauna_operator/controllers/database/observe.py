@@ -96,13 +96,14 @@ class Observer:
         endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
         address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
         timeline = f"{status.get('clusterID')}/{status.get('incarnation')}"
-        observed = msgspec.structs.replace(
-            observed,
-            timeline=timeline,
-            address={entry: value for entry, value in address.items() if value},
-            contents=await self._contents(connection, database, observed, timeline),
-        )
-        return observed, connection
+        address = {entry: value for entry, value in address.items() if value}
+        observed = msgspec.structs.replace(observed, timeline=timeline, address=address)
+        if status.get("role") == names.STANDBY:
+            why = f"FaunaCluster {name} is a standby; the spec is applied after its promotion"
+            standby = Blocked("ClusterIsStandby", why)
+            return msgspec.structs.replace(observed, unavailable=standby), None
+        contents = await self._contents(connection, database, observed, timeline)
+        return msgspec.structs.replace(observed, contents=contents), connection
 
     async def _secrets(self, database: Database) -> Observation:
         selector = {names.DATABASE: database.name, names.MANAGED_BY: names.OPERATOR}

@@ -60,6 +60,9 @@ def _steps(database: Database, observed: Observation) -> Steps:
     elif database.has_finalizer != owns_data:
         yield SetFinalizer(owns_data)
     elif observed.unavailable is not None:
+        # The address of a standby is known, and its readers need a new CA like any others.
+        secrets = observed.secrets.values() if observed.address else ()
+        yield from (UpdateSecret(each) for each in secrets if each.address != observed.address)
         yield observed.unavailable
     elif contents is None:
         yield WriteDatabase(create=True)

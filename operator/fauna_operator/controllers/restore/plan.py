@@ -39,7 +39,6 @@ from fauna_operator.model.restores import (
     STARTING,
     TERMINAL_PHASES,
     VALIDATING,
-    DataLoss,
     ExternalBackup,
     RestoreRequest,
     RestoreStatus,
@@ -199,7 +198,12 @@ def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> dict
 
 
 def _needs_selection(request: RestoreRequest, source: ExternalBackup) -> bool:
-    """Return whether the point to restore depends on what the store holds."""
+    """Return whether the point to restore depends on what the store holds.
+
+    A standby needs no fixed point, because it continues from whichever point it is given.
+    """
+    if request.spec.source.standby:
+        return False
     return not (source.cluster_id and source.backup_id) or request.target_time == LATEST
 
 
@@ -309,11 +313,13 @@ def _validate(request: RestoreRequest, observed: Observation, now: float, desire
 def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
     source = request.status.source
     assert source is not None, "the source is stored when the restore leaves Pending"
+    # The Job for a standby ignores the backups that have the ID of the cluster to be seeded.
+    source_id = "" if request.spec.source.standby else source.cluster_id
     job_spec = RestoreJobSpec(
         name=validation_job_name(request),
         pvc_uid=request.uid,
         member_id=1,
-        cluster_id=source.cluster_id or UNUSED_CLUSTER_ID,
+        cluster_id=source_id or UNUSED_CLUSTER_ID,
         incarnation=1,
         source=source,
         target_index=request.spec.source.target_index,
@@ -322,6 +328,7 @@ def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
         timeout=request.spec.timeout,
         owner=request,
         accept_data_loss=request.accepts_data_loss,
+        standby=request.spec.source.standby,
     )
     return trial_job(desired, job_spec)
 
@@ -372,7 +379,7 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
     index, micros = int(job.result.get("index", 0)), int(job.result.get("txn_ts", 0))
-    loss = DataLoss.between(micros, now) if request.spec.target.in_place is not None else None
+    loss = request.possible_loss(micros, now)
     return _update_status(
         request,
         now,

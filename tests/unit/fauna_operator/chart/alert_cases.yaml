@@ -239,6 +239,11 @@ FaunaClusterNotRecoverable:
     fires: SHOP
 
 FaunaClusterNeverBackedUp:
+  - name: a standby
+    at: 61
+    series:
+      fauna_cluster_replicas_desired{SHOP}: 3
+      SHOP Replaying=True: 1
   - name: no storage, and only the namesake has a backup
     at: 61
     series:
@@ -507,3 +512,19 @@ FaunaMemberDiskFull:
     series:
       faunadb_disk_available_bytes{MEMBER}: 16
       faunadb_disk_total_bytes{MEMBER}: 100
+
+FaunaStandbyNotReplaying:
+  - {at: 6, series: {SHOP Replaying=False: 1}, fires: SHOP}
+  - {name: replaying, at: 6, series: {SHOP Replaying=False: 0}}
+
+FaunaStandbyLagging:
+  - at: 6
+    series:
+      faunadb_standby_lag_seconds{MEMBER}: 3700
+      faunadb_standby_delay_seconds{MEMBER}: 3600
+    fires: namespace="shop", fauna_dev_cluster="orders"
+  - name: the lag is the configured delay
+    at: 6
+    series:
+      faunadb_standby_lag_seconds{MEMBER}: 3610
+      faunadb_standby_delay_seconds{MEMBER}: 3600

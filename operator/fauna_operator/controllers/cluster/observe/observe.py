@@ -152,7 +152,8 @@ async def _read_restore_jobs(
     job_names = [f"{request.name}-restore" for request in requests if not request.from_survivor]
     # `restored` is written before `bootstrapped`, and the Job is needed until both are set.
     finished = status.get("restored") and status.get("bootstrapped")
-    if desired.spec.bootstrap.restore.requested and not finished:
+    is_seeding = desired.spec.standby_source is not None and not status.get("bootstrapped")
+    if is_seeding or (desired.spec.bootstrap.restore.requested and not finished):
         job_names.append(f"{desired.name}-init-restore")
     if not status.get("clusterID"):
         job_names.append(names.backup_check_job(desired))

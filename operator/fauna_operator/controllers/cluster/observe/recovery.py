@@ -1,16 +1,17 @@
-"""API reads for new and recovering clusters. A serving cluster needs none of them."""
+"""API reads for new, recovering and reseeded clusters. A settled primary needs none of them."""
 
 import re
 
 import msgspec
 
 from fauna_operator.clients.kube import KubernetesReader
+from fauna_operator.controllers.cluster.role import due_backup, role_status
 from fauna_operator.errors import Refused
 from fauna_operator.model import Desired, Observed, RestoreRequest
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import BaseBackup, UnclaimedVolume
 from fauna_operator.render.ownership import belongs_to_cluster, if_own
-from fauna_operator.render.restores import auto_restore_name, base_backup_name
+from fauna_operator.render.restores import auto_restore_name, base_backup_name, reseed_name
 
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
@@ -18,15 +19,20 @@ PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 async def with_recovery_objects(
     kube: KubernetesReader, desired: Desired, observed: Observed
 ) -> Observed:
-    """Return `observed` with the base backup, the automatic restore and unclaimed volumes."""
+    """Return `observed` with the operator's own backup and restores, and unclaimed volumes."""
     identity, leader, settings = observed.status_identity, observed.leader, desired.spec.backup
     if identity is None:
         unclaimed = await _read_unclaimed_volumes(kube, desired, observed)
         return msgspec.structs.replace(observed, unclaimed_volumes=unclaimed)
+    standby, role = desired.spec.standby, role_status(desired, observed)
+    if standby and (standby.reseed.after_gap or role.is_confirmed(standby.reseed.confirm)):
+        reseed = await _read_restore(kube, desired, reseed_name(desired, identity))
+        observed = msgspec.structs.replace(observed, reseed=reseed)
     if settings.storage is None:
         return observed
-    if leader is not None and not leader.open:
-        item = await kube.get("FaunaBackup", desired.namespace, base_backup_name(desired, identity))
+    if leader is not None:
+        name = due_backup(desired, role) if leader.open else base_backup_name(desired, identity)
+        item = await kube.get("FaunaBackup", desired.namespace, name) if name else None
         if item is None or not belongs_to_cluster(item, desired.name):
             return observed
         backup = BaseBackup(
@@ -37,13 +43,18 @@ async def with_recovery_objects(
     has_data = any(response.state != "waiting" for response in observed.responses.values())
     if has_data or not settings.auto_restore.enabled or not identity.bootstrapped:
         return observed
-    item = await kube.get("FaunaRestore", desired.namespace, auto_restore_name(desired, identity))
-    item = if_own(item, desired.name)
     return msgspec.structs.replace(
         observed,
-        auto_restore=RestoreRequest.from_resource(item) if item is not None else None,
+        auto_restore=await _read_restore(kube, desired, auto_restore_name(desired, identity)),
         unclaimed_volumes=await _read_unclaimed_volumes(kube, desired, observed),
     )
+
+
+async def _read_restore(
+    kube: KubernetesReader, desired: Desired, name: str
+) -> RestoreRequest | None:
+    item = if_own(await kube.get("FaunaRestore", desired.namespace, name), desired.name)
+    return RestoreRequest.from_resource(item) if item is not None else None
 
 
 async def _read_unclaimed_volumes(

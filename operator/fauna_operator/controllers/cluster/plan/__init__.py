@@ -26,6 +26,7 @@ from fauna_operator.controllers.cluster.plan import (
     resources,
     rollout,
     root_secret,
+    standby,
 )
 from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
@@ -102,12 +103,16 @@ RULES = (
     Rule(
         "restore_after_total_loss", total_loss.restore_after_total_loss, progress_reason="Restoring"
     ),
+    Rule("reseed", standby.reseed, progress_reason="Restoring"),
     Rule("require_leader", membership.require_leader),
     Rule("complete_restore", recovery.complete_restore, progress_reason="Restoring"),
     Rule("ensure_labels", resources.ensure_labels),
+    # Runs before the membership rules, so that a damaged standby can still be promoted.
+    Rule("change_role", standby.change_role),
     Rule("retire_members", resources.retire_members, "RemoveMember"),
     Rule("await_pending_change", membership.await_pending_change),
     Rule("take_base_backup", base_backup.take_base_backup, progress_reason="Restoring"),
+    Rule("back_up_after_promotion", base_backup.back_up_after_promotion),
     Rule("enable_writes", membership.enable_writes, "Bootstrap"),
     Rule("remove_lost_learner", membership.remove_lost_learner, "ReplaceMember", "Replacing"),
     Rule(

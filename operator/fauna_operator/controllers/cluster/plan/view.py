@@ -13,6 +13,7 @@ from functools import cached_property
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.staging import decide, situation
+from fauna_operator.controllers.cluster.role import RoleStatus, role_status
 from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import (
     Action,
@@ -99,6 +100,11 @@ class View:
             "an earlier rule stops the plan if this is missing"
         )
         return identity
+
+    @cached_property
+    def role(self) -> RoleStatus:
+        """Return whether the cluster is a primary or a standby, as far as that is known."""
+        return role_status(self.desired, self.observed)
 
     @property
     def configuration(self) -> Configuration:

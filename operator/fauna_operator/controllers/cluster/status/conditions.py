@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
+from fauna_operator.controllers.cluster.role import REPLAYING, STOP_REASONS, replaying, role_status
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import (
@@ -53,6 +54,10 @@ PROGRESS_REASONS = {
     "Restoring": "Restoring",
     "RestoreFailed": "Stalled",
     "AutoRestoreBlocked": "Stalled",
+    "SeedFailed": "Restoring",
+    "Reseeding": "Restoring",
+    "ArchivingDemotion": "Demoting",
+    "PromotionPending": "Promoting",
 }
 # The reason of the Progressing condition for each type of `status.operation`.
 OPERATION_REASONS = {
@@ -77,16 +82,23 @@ WAITING_REASONS = (
 # The reasons of Ready that make the Stalled condition true.
 INTERVENTION_REASONS = PERSISTENT_REASONS | {
     *OBSTACLE_REASONS,
+    *STOP_REASONS,
     "AutoRestoreBlocked",
     "CASecretMissing",
+    "DemotionNotConfirmed",
+    "DemotionRefused",
     "DiskFull",
     "HibernationBlocked",
     "IdentityMismatch",
     "InconsistentVolumes",
     "InvalidMaintenanceWindow",
     "NetworkPolicyRefused",
+    "PromotionNotConfirmed",
+    "PromotionRefused",
     "RemoveBlocked",
     "ReplaceBlocked",
+    "ReseedFailed",
+    "ReseedRefused",
     "RestoreFailed",
     "RolloutStuck",
     "RootSecretInvalid",
@@ -137,6 +149,8 @@ def condition_states(
         ),
         **_drain_blocked(desired, observed),
     }
+    if role_status(desired, observed).standby is not None:
+        states[REPLAYING] = replaying(desired, observed)
     if plan.staging.reason:
         states["UpdatePending"] = "True", plan.staging.reason, plan.staging.message
     if stopped:  # these are unknown for lack of a leader, which is not a fault here

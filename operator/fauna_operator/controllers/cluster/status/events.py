@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
+from fauna_operator.controllers.cluster.role import REPLAYING, STOP_REASONS, stored_role
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -21,6 +22,7 @@ from fauna_operator.model import (
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.render.restores import is_automatic
 
@@ -89,6 +91,7 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
         *_member_events(before, after),
         *_volume_events(before, after),
         *_root_secret_events(before, after),
+        *_role_events(before, after),
     ]
 
 
@@ -144,6 +147,20 @@ def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
             "RootSecretRotating" if ends_at else "RootSecretRotated",
             f"all members have loaded generation {new}; the previous root secret {effect}",
         )
+
+
+def _role_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    old, new = stored_role(before), stored_role(after)
+    if (old.role, new.role) == (PRIMARY, STANDBY):
+        yield Event("Demoted", "the cluster is a standby and refuses writes")
+    if (old.role, new.role) == (STANDBY, PRIMARY) and new.promotion is not None:
+        last = new.promotion.last_transaction_time
+        yield Event("Promoted", f"the cluster accepts writes; its last transaction was at {last}")
+    if new.standby and new.standby.demotion_token and old.standby != new.standby:
+        yield Event("DemotionArchived", f"the demotion token is {new.standby.demotion_token}")
+    previous, current = (find_condition(status, REPLAYING) for status in (before, after))
+    if current.get("reason") in STOP_REASONS and current["reason"] != previous.get("reason"):
+        yield Event("ReplayStopped", f"{current['reason']}: {current['message']}", warning=True)
 
 
 def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:

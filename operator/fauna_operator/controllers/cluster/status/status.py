@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.ca_rotation import tls_status
+from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.controllers.cluster.status.conditions import (
     condition_states,
     is_reachable,
@@ -60,6 +61,7 @@ def status(
         "image": desired.spec.image.reference,
         **({"restartedAt": desired.spec.restarted_at} if desired.spec.restarted_at else {}),
         "selector": f"{CLUSTER}={desired.name},{COMPONENT}=member",
+        **msgspec.to_builtins(role_status(desired, observed)),
         **_counts(desired, observed),
         "members": _members(desired, observed),
         **({"operation": operation} if operation else {}),

@@ -34,7 +34,8 @@ ROOT = Path(__file__).parents[5]
 CRD = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 IMMUTABLE_RULE = "self == oldSelf"
-CREATION_ONLY = ("bootstrap",)
+# `bootstrap` applies only to a new cluster. A demotion cannot be reverted; see test_standby.py.
+NOT_REVERTIBLE = (("bootstrap",), ("standby",))
 STORES: Json = {
     "s3": {"bucket": "backups", "endpointCA": {"name": "ca"}},
     "gcs": {"bucket": "backups", "endpointCA": {"name": "ca"}},
@@ -81,7 +82,7 @@ def mutable_fields(schema: Json, path: Field = ()) -> Iterator[tuple[Field, Json
     """Yield the path and schema of every mutable leaf field."""
     for key, inner in schema["properties"].items():
         rules = [rule["rule"] for rule in inner.get("x-kubernetes-validations", ())]
-        if IMMUTABLE_RULE in rules or (*path, key) == CREATION_ONLY:
+        if IMMUTABLE_RULE in rules or (*path, key) in NOT_REVERTIBLE:
             continue
         if "properties" in inner:
             yield from mutable_fields(inner, (*path, key))

@@ -1,4 +1,4 @@
-"""The rule that backs up a restored cluster before it accepts writes.
+"""The rules that back up a restored cluster before it accepts writes, and a promoted cluster.
 
 A restore starts a new incarnation, whose log archive can be replayed only on top of a backup of
 that incarnation. The base backup makes every write after the restore recoverable. It also records
@@ -9,6 +9,7 @@ cannot prolong an outage. The backup's snapshot is normally taken well within th
 """
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.role import due_backup
 from fauna_operator.model import Create
 from fauna_operator.render.restores import base_backup, base_backup_name
 
@@ -28,10 +29,20 @@ def take_base_backup(view: View) -> Outcome:
         return NOTHING
     backup, name = view.observed.base_backup, base_backup_name(view.desired, view.identity)
     if backup is None and name not in view.observed.rejections:
-        return Outcome((Create(base_backup(view.desired, name, is_open=False)),))
+        return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))
     if backup is None or backup.finished or not settings.archive.enabled:
         return NOTHING
     has_all_voters = len(view.configuration.voters) >= view.desired.spec.voters
     if has_all_voters and view.now - backup.created < HOLD_S_MAX:
         return Outcome.stop("Recovering", f"waiting for FaunaBackup {name} before enabling writes")
     return NOTHING
+
+
+def back_up_after_promotion(view: View) -> Outcome:
+    """Create one backup after each promotion. Writes do not wait for it."""
+    leader, name = view.observed.leader, due_backup(view.desired, view.role)
+    if leader is None or not leader.open or view.desired.spec.backup.storage is None:
+        return NOTHING
+    if not name or name in view.observed.rejections:
+        return NOTHING
+    return Outcome((Create(base_backup(view.desired, name, requires_health=False)),))

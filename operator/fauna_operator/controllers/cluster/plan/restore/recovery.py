@@ -27,9 +27,10 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 )
 from fauna_operator.controllers.cluster.plan.restore.survivors import select_and_fence
 from fauna_operator.controllers.cluster.plan.restore.total_loss import is_total_loss
+from fauna_operator.controllers.cluster.plan.standby import may_reseed
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
-from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
+from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
 from fauna_operator.model.dates import iso
 from fauna_operator.model.identity import RestoreOrigin
 from fauna_operator.model.names import RESTORE
@@ -43,14 +44,21 @@ from fauna_operator.model.restores import (
     RESTORING,
     SCALING_UP,
     STARTING,
-    DataLoss,
     ExternalBackup,
     RestoreRequest,
 )
 from fauna_operator.render.customize import SUPERSEDED, supersedes
-from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
+from fauna_operator.render.restores import (
+    RestoreJobSpec,
+    is_automatic,
+    is_reseed,
+    restore_job,
+    restore_pvc,
+    source_backups,
+)
 
 BOOTSTRAP_RETRY_S = 120  # a failed restore of `status.bootstrapSource` is repeated after this long
+SEED_RETRY_S = 10  # the same for a new standby, whose source may not have a backup yet
 BOOTSTRAP_ADVICE = (
     f". The restore of status.bootstrapSource is repeated after {BOOTSTRAP_RETRY_S} s. To select "
     "other data or to start empty, delete the FaunaCluster, delete its PVCs with kubectl fauna "
@@ -130,9 +138,8 @@ def _precondition_error(view: View, request: RestoreRequest) -> str:
 def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     """Fence all members, restore the backup to a new volume, then commit the new incarnation."""
     status, identity = request.status, view.identity
-    if status.phase == ACCEPTED and is_automatic(request.resource) and not is_total_loss(view):
-        why = "cancelled: a volume may still hold data, or spec.backup.autoRestore was disabled"
-        return fail_restore(view, request, why)
+    if status.phase == ACCEPTED and (why := _why_obsolete(view, request)):
+        return fail_restore(view, request, f"cancelled: {why}")
     if status.phase == ACCEPTED:
         return report(
             view,
@@ -163,6 +170,15 @@ def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     return _restore_volume(view, request)
 
 
+def _why_obsolete(view: View, request: RestoreRequest) -> str:
+    """Return why a restore that the operator created must no longer start, or ""."""
+    if is_automatic(request.resource) and not is_total_loss(view):
+        return "a volume may still hold data, or spec.backup.autoRestore was disabled"
+    if is_reseed(request.resource) and not may_reseed(view):
+        return "spec.standby no longer allows this reseed"
+    return ""
+
+
 def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     """Create the PVC and the restore Job, and commit the new incarnation when the Job completes."""
     status, source = request.status, request.status.source
@@ -186,6 +202,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
         min_timestamp_micros=status.min_timestamp_micros,
         timeout=request.spec.timeout,
         owner=request,
+        standby=request.spec.source.standby,
     )
     job, action = _ensure_job(view, job_spec)
     if action is not None:
@@ -197,7 +214,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     if job.state != "Complete":
         progress = job.progress(f"restoring the backup to {pvc.name}")
         return wait_for(view, request, progress, job.cause)
-    loss = DataLoss.between(int(job.result.get("txn_ts", 0)), view.now)
+    loss = request.possible_loss(int(job.result.get("txn_ts", 0)), view.now)
     reported = report(
         view,
         request,
@@ -387,25 +404,51 @@ def _quarantine_abandoned_pvcs(view: View, request: RestoreRequest | None) -> tu
 
 
 def restore_bootstrap_volume(view: View) -> Outcome:
-    """Restore `spec.bootstrap.restore` to the bootstrap member's volume before any pod starts.
+    """Fill the bootstrap member's volume from a backup before any pod starts.
 
-    The restored volume already holds an initialized cluster, so `bootstrap` is skipped.
+    The backup is that of `spec.bootstrap.restore`, or else of `spec.standby.source`. The restored
+    volume already holds an initialized cluster, so `bootstrap` is skipped.
     """
-    restore, identity = view.desired.spec.bootstrap.restore, view.identity
-    pvc = view.observed.pvc(identity.bootstrap_member_id)
-    if not restore.requested or identity.bootstrapped or pvc is None:
-        lacks_store = identity.bootstrap_source and not (identity.bootstrapped or restore.requested)
+    spec, identity = view.desired.spec, view.identity
+    is_restored = spec.bootstrap.restore.requested
+    if identity.bootstrap_source and not (identity.bootstrapped or is_restored):
         why = "spec.backup.storage was removed before the restore finished; set it again"
-        return Outcome.stop("RestoreFailed", why) if lacks_store else NOTHING
+        return Outcome.stop("RestoreFailed", why)
+    pvc = view.observed.pvc(identity.bootstrap_member_id)
+    if identity.bootstrapped or pvc is None or not (is_restored or spec.standby_source):
+        return NOTHING
     if view.observed.inventory.pods:
         deletions = (
             stop_pod(pod, "the backup must be restored first")
             for pod in view.observed.inventory.pods
         )
         return Outcome(tuple(deletions))
+    return _run_bootstrap_job(view, pvc)
+
+
+def _run_bootstrap_job(view: View, pvc: Pvc) -> Outcome:
+    identity, job_spec = view.identity, _bootstrap_job(view, pvc.uid)
+    job, action = _ensure_job(view, job_spec)
+    if action is not None:
+        return Outcome((action,))
+    assert job is not None, "_ensure_job returns a Job or an action"
+    if why := _job_error(job):
+        if job_spec.standby:
+            return Outcome.stop("SeedFailed", f"{why}. The Job is repeated until it succeeds")
+        advice = BOOTSTRAP_ADVICE if identity.bootstrap_source else ""
+        return Outcome.stop("RestoreFailed", why + advice)
+    if job.state != "Complete":
+        return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
+    identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
+    return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))
+
+
+def _bootstrap_job(view: View, pvc_uid: str) -> RestoreJobSpec:
+    spec, identity = view.desired.spec, view.identity
+    restore = spec.bootstrap.restore
     job_spec = RestoreJobSpec(
         name=f"{view.desired.name}-init-restore",
-        pvc_uid=pvc.uid,
+        pvc_uid=pvc_uid,
         member_id=identity.bootstrap_member_id,
         cluster_id=identity.cluster_id,
         incarnation=identity.incarnation,
@@ -425,14 +468,9 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         accept_data_loss=restore.accept_data_loss,
         finished_ttl_s=BOOTSTRAP_RETRY_S if identity.bootstrap_source else None,
     )
-    job, action = _ensure_job(view, job_spec)
-    if action is not None:
-        return Outcome((action,))
-    assert job is not None, "_ensure_job returns a Job or an action"
-    if why := _job_error(job):
-        advice = BOOTSTRAP_ADVICE if identity.bootstrap_source else ""
-        return Outcome.stop("RestoreFailed", why + advice)
-    if job.state != "Complete":
-        return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
-    identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
-    return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))
+    if restore.requested or spec.standby_source is None:
+        return job_spec
+    source = source_backups(spec.standby_source)
+    return msgspec.structs.replace(
+        job_spec, source=source, standby=True, finished_ttl_s=SEED_RETRY_S
+    )

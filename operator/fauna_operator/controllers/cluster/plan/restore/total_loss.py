@@ -1,7 +1,8 @@
 """The opt-in rule that restores a cluster from its backups when every volume is gone.
 
 The rule only creates a FaunaRestore for the latest recoverable point of the current incarnation.
-That restore then runs like any other, and reports what was lost.
+That restore then runs like any other, and reports what was lost. A standby without writes of its
+own is seeded from its source instead.
 
 Invariants:
 - A restore starts only on positive evidence for every volume that this incarnation has used,
@@ -10,6 +11,7 @@ Invariants:
 - The evidence is checked again when the restore is about to stop the members.
 """
 
+from fauna_operator.controllers.cluster.plan.standby import is_copy_of_source
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Create, Delete, Pvc, RestoreRequest
 from fauna_operator.model.dates import epoch
@@ -33,7 +35,8 @@ def restore_after_total_loss(view: View) -> Outcome:
         return _follow(view, request)
     if view.observed.leaderless_s < LEADERLESS_S_MIN:
         return Outcome.stop("Recovering", "every member's volume is gone; a restore will start")
-    return Outcome((Create(auto_restore(view.desired, view.identity)),))
+    manifest = auto_restore(view.desired, view.identity, as_standby=is_copy_of_source(view))
+    return Outcome((Create(manifest),))
 
 
 def _follow(view: View, request: RestoreRequest) -> Outcome:

@@ -14,6 +14,7 @@ is healthy. The main keys are:
 - `ca`: "none", or the fields of the CA Secret that differ. `left_days` is its remaining life.
   Certificates follow it, except in the Secrets `outdated_secrets` and on the members `not_loaded`.
 - `archiver`: the fields of a pod that mounts a client certificate.
+- `standby`, `promotion`: the leader's records. In `spec`, CODE is the current confirmation code.
 - `templates`: the recorded last good and failed pod templates.
 - `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
 """
@@ -26,6 +27,7 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.cluster.plan import plan
+from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.model import (
     Authorities,
     Certificate,
@@ -44,6 +46,7 @@ from fauna_operator.model import (
     TemplateHistory,
 )
 from fauna_operator.model.certificates import CertificateUser, LoadedCertificates
+from fauna_operator.model.observed import PromotionRecord, StandbyRecord
 from fauna_operator.model.root_secrets import RootSecret, RootSecretSet, RootSecretState
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import ca_config_map, disruption_budget, services, template_hash
@@ -64,7 +67,11 @@ ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 def test_plan_matches_case(case: dict[str, Any]) -> None:
     desired = build_desired(case)
 
-    actual = plan(desired, build_observed(case, desired), NOW, DEFAULT_POLICY)
+    observed = build_observed(case, desired)
+    code = role_status(desired, observed).confirmation_code
+    desired = build_desired(yaml.safe_load(yaml.safe_dump(case).replace("CODE", code)))
+
+    actual = plan(desired, observed, NOW, DEFAULT_POLICY)
 
     names = hashes(desired)
     expected = [_substitute(text, names) for text in case.get("actions", [])]
@@ -123,6 +130,8 @@ def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
         leaderless_s=case.get("leaderless_s", 0.0),
         status=case.get("status", {}),
         new_cluster_id=ID,
+        replay_gap_s=case.get("replay_gap_s", 0.0),
+        archived_index=case.get("archived_index", 0),
     )
 
 
@@ -301,6 +310,8 @@ def _responses(case: dict[str, Any]) -> dict[int, MemberResponse]:
             responses[leader],
             role="leader",
             open=case.get("open", True),
+            standby=msgspec.convert(case.get("standby"), StandbyRecord | None),
+            promotion=msgspec.convert(case.get("promotion"), PromotionRecord | None),
             cluster_feature_level=case.get("feature_level", 1),
             configuration=Configuration(
                 ConfigurationId(1, 6, 987),

@@ -1,0 +1,174 @@
+"""The role of a cluster, primary or standby, as both the planner and the status need it.
+
+The role in the members' replicated state is the truth, and `spec.standby` is the intent. The status
+keeps the last known role, because a restore or a quorum recovery can drop it from that state.
+
+A manifest can be applied again at any later time. A request in `spec.standby` therefore counts only
+while its `confirm` equals `status.confirmationCode`. The code is derived from the cluster ID, the
+incarnation, the role and the latest promotion, so carrying out a request ends its validity.
+
+Invariant: the role changes from Standby to Primary only when an open cluster reports that. A
+standby whose data was restored is demoted before it is opened.
+"""
+
+import msgspec
+
+from fauna_operator.model import Desired, MemberResponse, Observed, names
+from fauna_operator.model.conditions import ConditionState
+from fauna_operator.model.dates import exact_iso
+from fauna_operator.model.desired import Promote
+from fauna_operator.model.names import PRIMARY, STANDBY
+from fauna_operator.model.observed import ReplayReport
+
+REPLAYING = "Replaying"  # the type of a standby's condition, and its reason while it is true
+NO_REPLAYER = "NoReplayer"
+REPORT_AGE_MS_MAX = 15_000  # a replayer reports about once a second
+LAG_STEP_S = 10  # a smaller change of the lag is not worth a status write
+# The reasons of Replaying that last until someone intervenes.
+STOP_REASONS = (
+    "ArchiveGap",
+    "Diverged",
+    "KeyRefused",
+    "SecondWriter",
+    "SegmentDamaged",
+    "SourceReplaced",
+    "SourceRestored",
+    "UnsupportedFeatureLevel",
+)
+
+
+class StandbyStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The `status.standby` of a FaunaCluster."""
+
+    archive: str = ""  # the folder that it follows; "" while it has writes of its own
+    lag_seconds: int | None = None
+    demotion_token: str = ""  # "" until the demotion is archived
+
+
+class PromotionStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The `status.promotion` of a FaunaCluster."""
+
+    time: str
+    last_transaction_time: str
+    backup_name: str = ""  # "" until the FaunaBackup that follows the promotion exists
+
+
+class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The fields of a FaunaCluster's status that describe its role."""
+
+    role: str = ""  # "" until a leader has responded
+    confirmation_code: str = ""
+    standby: StandbyStatus | None = None  # None unless the role is Standby
+    promotion: PromotionStatus | None = None  # the latest one, even if a demotion followed it
+
+    @property
+    def follows_source(self) -> bool:
+        """Whether the cluster is a standby whose data all came from its source."""
+        return self.standby is not None and bool(self.standby.archive)
+
+    @property
+    def awaits_token(self) -> bool:
+        """Whether the cluster is demoted, and its token is not published yet."""
+        return self.standby is not None and not (self.follows_source or self.standby.demotion_token)
+
+    def is_confirmed(self, code: str) -> bool:
+        """Return whether a request with this `confirm` is meant for the cluster as it is now."""
+        return bool(code) and code == self.confirmation_code
+
+
+def stored_role(status: object) -> RoleStatus:
+    """Return the role fields of a status. They are empty if they are malformed."""
+    try:
+        return msgspec.convert(status, RoleStatus)
+    except msgspec.ValidationError:
+        return RoleStatus()
+
+
+def role_status(desired: Desired, observed: Observed) -> RoleStatus:
+    """Return the role that the leader reports, or else the last known one."""
+    current, leader = stored_role(observed.status), observed.leader
+    if leader is not None:
+        is_standby = current.role == STANDBY if current.role else desired.spec.standby is not None
+        is_standby = leader.standby is not None or (is_standby and not leader.open)
+        current = RoleStatus(
+            role=STANDBY if is_standby else PRIMARY,
+            standby=_standby(desired, observed, leader, current) if is_standby else None,
+            promotion=_promotion(desired, observed, leader, current),
+        )
+    if (identity := observed.status_identity) is None or not current.role:
+        return RoleStatus()
+    promoted_at = current.promotion.time if current.promotion else ""
+    subject = (identity.cluster_id, identity.backup_subpath, identity.incarnation, promoted_at)
+    code = f"{current.role.lower()}-{names.digest(subject)[:8]}"
+    return msgspec.structs.replace(current, confirmation_code=code)
+
+
+def _standby(
+    desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
+) -> StandbyStatus:
+    record, before = leader.standby, stored.standby or StandbyStatus()
+    if record is None:
+        return StandbyStatus()
+    if not record.source:
+        is_archived = 0 < record.index <= observed.archived_index
+        is_published = is_archived or before.demotion_token == record.token
+        return StandbyStatus(demotion_token=record.token if is_published else "")
+    lag_s, shown_s = record.lag_ms // 1_000, before.lag_seconds
+    # The step grows with the backlog, so that a stopped standby is written less and less often.
+    step_s = LAG_STEP_S + max(0, lag_s - desired.spec.standby_delay_s) // 10
+    is_close = shown_s is not None and abs(lag_s - shown_s) < step_s
+    return StandbyStatus(record.source, shown_s if is_close else lag_s)
+
+
+def _promotion(
+    desired: Desired, observed: Observed, leader: MemberResponse, stored: RoleStatus
+) -> PromotionStatus | None:
+    record, promotion = leader.promotion, stored.promotion
+    if record is not None and (promotion is None or promotion.time != exact_iso(record.ts)):
+        promotion = PromotionStatus(exact_iso(record.ts), exact_iso(record.last_ts))
+    if promotion is not None and leader.open and observed.base_backup is not None:
+        return msgspec.structs.replace(promotion, backup_name=backup_name(desired, promotion))
+    return promotion
+
+
+def backup_name(desired: Desired, promotion: PromotionStatus) -> str:
+    """Return the name of the FaunaBackup that follows a promotion."""
+    return f"{desired.name[:20].rstrip('-')}-promoted-{names.digest(promotion.time)[:8]}"
+
+
+def due_backup(desired: Desired, role: RoleStatus) -> str:
+    """Return the name of the FaunaBackup that a promoted cluster still lacks, or ""."""
+    promotion = role.promotion
+    if role.role != PRIMARY or promotion is None or promotion.backup_name:
+        return ""
+    return backup_name(desired, promotion)
+
+
+def confirmed_promotion(desired: Desired, role: RoleStatus) -> Promote | None:
+    """Return the spec's request for a promotion if it is meant for this standby, or None."""
+    request = desired.spec.standby.promote if desired.spec.standby else None
+    is_meant = request and role.role == STANDBY and role.is_confirmed(request.confirm)
+    return request if is_meant else None
+
+
+def replay_report(observed: Observed) -> ReplayReport | None:
+    """Return the replayer's report to the leader, or None if there is no recent one."""
+    record = observed.leader.standby if observed.leader else None
+    report = record.replay if record else None
+    return report if report is not None and report.age_ms <= REPORT_AGE_MS_MAX else None
+
+
+def replaying(desired: Desired, observed: Observed) -> ConditionState:
+    """Return the condition Replaying of a standby."""
+    if observed.leader is None:
+        return "Unknown", "NoLeader", "the state of the replay is unknown"
+    if desired.spec.standby_source is None:
+        return "False", "NoSource", "the standby follows nothing; set spec.standby.source"
+    if (report := replay_report(observed)) is None:
+        silent = f"Deployment {names.replayer(desired.name)} has not reported to the leader"
+        cause = observed.replayer_problem or "if that lasts, see its log and this cluster's events"
+        return "False", NO_REPLAYER, f"{silent}; {cause}"
+    reason = report.state.title().replace("_", "")
+    if reason == REPLAYING:
+        return "True", REPLAYING, "the standby applies the log archive of its source"
+    return "False", reason, report.message
