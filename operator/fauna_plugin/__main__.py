@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 import click
 
 from fauna_operator.model.objects import Manifest
-from fauna_plugin import lifecycle, manifests, output
+from fauna_plugin import lifecycle, manifests, output, standby
 from fauna_plugin.client_commands.bulk import bulk
 from fauna_plugin.client_commands.console import console
 from fauna_plugin.client_commands.exporting import export
@@ -82,8 +82,9 @@ def commands(context: click.Context, namespace: str, context_name: str, program:
 def status(kubectl: Kubectl, name: str | None, *, wait: bool) -> None:
     """Show a cluster's members, problems, current operation, recoverable times and backups.
 
-    Exits with 1 if the cluster NAME is not available for writes, and with 3 if it is available but
-    a volume is full or nearly full. Without NAME, lists all clusters in the namespace.
+    Exits with 1 if the cluster NAME is not available for writes, or as a standby for reads, and
+    with 3 if it is available but a volume is full or nearly full. Without NAME, lists all clusters
+    in the namespace.
     """
     if name is None:
         found = kubectl.text("get", CLUSTER, "-o", "wide")
@@ -355,6 +356,7 @@ for _command in (
     report,
     rotate_root_secret,
     *lifecycle.COMMANDS,
+    *standby.COMMANDS,
 ):
     _kubectl_options(_command)
     commands.add_command(_command)

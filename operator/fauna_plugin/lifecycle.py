@@ -19,12 +19,14 @@ from fauna_plugin.waiting import wait_with_progress
 CLUSTER = "faunaclusters.fauna.dev"
 QUARANTINED = "fauna.dev/quarantined"
 
-_no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exit without waiting.")
+no_wait_option = click.option(
+    "--no-wait", is_flag=True, help="Change the spec and exit without waiting."
+)
 
 
 @click.command()
 @click.argument("name")
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
@@ -35,7 +37,7 @@ def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
 
 @click.command()
 @click.argument("name")
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Start the members of the hibernated cluster NAME on their volumes."""
@@ -50,7 +52,7 @@ def _hibernates(cluster: Object) -> bool:
 
 @click.command()
 @click.argument("name")
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     """Restart the members of cluster NAME one at a time. Sets spec.restartedAt.
@@ -76,7 +78,7 @@ def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
     is_flag=True,
     help="Skip the publish period, as after a leak. Clients fail until they load the new CA.",
 )
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def rotate_ca(kubectl: Kubectl, name: str, *, immediate: bool, no_wait: bool) -> None:
     """Replace the certificate authority of cluster NAME. Sets spec.tls.caRotation.
@@ -128,7 +130,7 @@ def rotation_progress(cluster: Object, request: str) -> tuple[str, bool]:
 @click.command()
 @click.argument("name")
 @click.argument("member")
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
     """Replace MEMBER of cluster NAME with a new member on a new volume.
@@ -162,7 +164,7 @@ def _member_names(cluster: Object) -> list[str]:
 @click.command("set-storage-class")
 @click.argument("name")
 @click.argument("storage_class", metavar="CLASS")
-@_no_wait
+@no_wait_option
 @click.pass_obj
 def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wait: bool) -> None:
     """Move cluster NAME to the StorageClass CLASS by replacing its members one at a time.

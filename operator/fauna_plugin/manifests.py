@@ -8,7 +8,14 @@ from fauna_operator.model.objects import Manifest, Object
 API_VERSION = "fauna.dev/v1alpha1"
 TARGET_TIME = r"latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
 # Spec fields that a new cluster does not inherit.
-NOT_COPIED = ("bootstrap", "deletionProtection", "hibernated", "paused", "replaceMembers")
+NOT_COPIED = (
+    "bootstrap",
+    "deletionProtection",
+    "hibernated",
+    "paused",
+    "replaceMembers",
+    "standby",
+)
 
 
 def backup(name: str, cluster: str, verify: str) -> Manifest:

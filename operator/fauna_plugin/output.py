@@ -18,6 +18,7 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "BackupHealthy": "True",
     "ArchiveHealthy": "True",
     "Recoverable": "True",
+    "Replaying": "True",
     "Paused": "False",
     "Hibernated": "False",
     "DrainBlocked": "False",
@@ -40,6 +41,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
         f" incarnation {status.get('incarnation', '-')}, {status.get('voters', 0)} voters,"
         f" {status.get('healthyVoters', 0)} of them healthy"
     )
+    yield from _role_lines(cluster)
     yield from _block("", _members(status.get("members", ())))
     yield from _block("Problems", _problems(status.get("conditions", ())))
     if operation := status.get("operation"):
@@ -167,6 +169,24 @@ def has_ended(resource: Object) -> bool:
 def has_failed(resource: Object) -> bool:
     """Return whether a backup or restore has failed."""
     return (resource.get("status") or {}).get("phase") == "Failed"
+
+
+def _role_lines(cluster: Object) -> Iterator[str]:
+    """Yield what a standby follows, or when a primary was promoted."""
+    status, settings = cluster.get("status") or {}, cluster["spec"].get("standby", {})
+    standby, promotion = status.get("standby"), status.get("promotion")
+    if standby is None:
+        if promotion:
+            last = promotion["lastTransactionTime"]
+            yield f"primary since {promotion['time']}; the last transaction before was at {last}"
+    elif "archive" in standby:
+        source = settings.get("source", {})
+        name = source.get("clusterName") or source.get("clusterID") or standby["archive"]
+        delay = f", including a delay of {settings['delay']}" if "delay" in settings else ""
+        yield f"read-only standby of {name}, about {standby['lagSeconds']} s behind{delay}"
+    else:
+        token = standby.get("demotionToken", "not published")
+        yield f"read-only standby with writes of its own; its demotion token is {token}"
 
 
 def _members(members: Iterable[Object]) -> list[str]:
