@@ -83,7 +83,7 @@ SELECTIONS = {
     ),
     "extended-e2e-data": _extended_e2e(
         *("backup", "backup_encryption", "deletion", "recoverability", "recovery", "restore"),
-        *("status", "examples", "registry"),
+        *("status", "examples", "registry", "standby"),
     ),
     "extended-e2e-platform": _extended_e2e(
         *("autoscaling", "chart", "container", "encryption", "make_run", "platform"),

@@ -13,7 +13,7 @@ import secrets
 import socket
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +35,8 @@ class S3Server:
     port: int
     data: Path
     credentials: Path
+    kill: Callable[[], None]
+    start: Callable[[], None]  # after `kill`, with the same address and data
 
     @property
     def endpoint(self) -> str:
@@ -56,29 +58,29 @@ def s3_server(folder: Path, host: str = "127.0.0.1") -> Iterator[S3Server]:
     access, secret = secrets.token_hex(8), secrets.token_hex(16)
     (credentials / "access-key-id").write_text(access)
     (credentials / "secret-access-key").write_text(secret)
-    server = S3Server(host, free_port(host), data, credentials)
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen(
-            [
-                *DIE_WITH_PARENT,
-                program,
-                "--port",
-                f"{host}:{server.port}",
-                "--quiet",
-                "posix",
-                data,
-            ],
-            env={"ROOT_ACCESS_KEY": access, "ROOT_SECRET_KEY": secret},
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-        )
+    port, log = free_port(host), folder / "log"
+    command = (*DIE_WITH_PARENT, program, "--port", f"{host}:{port}", "--quiet", "posix", data)
+    processes: list[subprocess.Popen[bytes]] = []
+
+    def start() -> None:
+        environment = {"ROOT_ACCESS_KEY": access, "ROOT_SECRET_KEY": secret}
+        with log.open("ab") as output:
+            process = subprocess.Popen(
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            )
+        processes.append(process)
+        wait_until_listening(host, port, process, log)
+
+    def kill() -> None:
+        for process in processes:
+            process.kill()
+            process.wait()
+
     try:
-        wait_until_listening(host, server.port, process, folder / "log")
-        yield server
+        start()
+        yield S3Server(host, port, data, credentials, kill, start)
     finally:
-        process.kill()
-        process.wait()
+        kill()
 
 
 def wait_until_listening(host: str, port: int, process: subprocess.Popen[bytes], log: Path) -> None:

@@ -29,7 +29,7 @@ class Terminal:
             **os.environ,
             "PATH": f"{folder}:{os.environ['PATH']}",
             "KUBECONFIG": str(cluster.kubeconfig),
-            "PYTHONPATH": str(REPOSITORY / "operator"),
+            "PYTHONPATH": f"{REPOSITORY}/operator:{REPOSITORY}/database",
         }
 
     def is_leader(self, member: str) -> bool:

@@ -103,11 +103,23 @@ class Workload:
         self._stopped = threading.Event()
         self._errors: list[BaseException] = []
         self._threads: list[threading.Thread] = []
+        self._has_moved = False
 
     def start(self) -> None:
         """Recreate the collections and start the client threads."""
         with contextlib.closing(self._session(0)) as session:
             self._set_up(session)
+        self._start_threads()
+
+    def move(self, endpoints: Sequence[str], secret: str, ca_file: str | None) -> None:
+        """Point the clients at another cluster that continues the same history."""
+        self._stop_threads()
+        self._endpoints, self._secret, self._ca_file = endpoints, secret, ca_file
+        self._has_moved = True
+        self._start_threads()
+
+    def _start_threads(self) -> None:
+        self._stopped.clear()
         for number in range(self._clients):
             thread = threading.Thread(
                 target=self._work, args=(number,), name=f"client-{number}", daemon=True
@@ -115,13 +127,16 @@ class Workload:
             self._threads.append(thread)
             thread.start()
 
-    def stop(self) -> None:
-        """Stop the clients, then add a final read of all data to the history."""
+    def _stop_threads(self) -> None:
         self._stopped.set()
         for thread in self._threads:
             thread.join(TIMEOUT_S)
             assert not thread.is_alive(), f"{thread.name} hangs"
         self._threads.clear()
+
+    def stop(self) -> None:
+        """Stop the clients, then add a final read of all data to the history."""
+        self._stop_threads()
         with contextlib.closing(self._session(0)) as session:
             self._read_everything(session)
         assert not self._errors, self._errors
@@ -201,6 +216,7 @@ class Workload:
         for fault in self.faults:
             assert self.in_flight(fault) > 0, f"no write was in flight at fault: {fault.name}"
         bank = [o for o in self.history if o.key == "bank"]
+        bank = _with_distinct_read_times(bank) if self._has_moved else bank
         found = check(o for o in self.history if o.key != "bank")
         found = found or check_order(bank, Bank([BALANCE] * len(self._accounts)))
         assert found is None, f"not linearizable: {found}"
@@ -383,9 +399,12 @@ class _RecordingClient:
             if kind == "insert":
                 result = True
         except Refused as refused:
-            if (kind, refused.code) != ("insert", "constraint_failure"):
+            if refused.code == "read_only_standby":
+                outcome = Outcome.FAILED
+            elif (kind, refused.code) == ("insert", "constraint_failure"):
+                result, ts = False, 0
+            else:
                 raise
-            result, ts = False, 0
         except NotApplied:
             outcome = Outcome.FAILED
         except Unknown:
@@ -409,6 +428,18 @@ class _RecordingClient:
             self.last_values[key] = argument
         elif kind == "cas" and result:
             self.last_values[key] = argument[1]
+
+
+def _with_distinct_read_times(operations: Sequence[Operation]) -> list[Operation]:
+    """Order the reads that share a timestamp, as those of a demoted cluster do, by their start.
+
+    Writes that share a timestamp still share one afterwards.
+    """
+    ordered = sorted((o for o in operations if o.ts), key=lambda o: o.start)
+    return [
+        msgspec.structs.replace(o, ts=o.ts * (len(ordered) + 1) + (0 if _is_write(o) else rank))
+        for rank, o in enumerate(ordered, 1)
+    ]
 
 
 def _is_write(operation: Operation) -> bool:

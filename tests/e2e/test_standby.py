@@ -1,0 +1,274 @@
+"""A standby in a second namespace, driven by the commands of the disaster recovery guide.
+
+The tests print the measurements that the guide reports.
+"""
+
+import contextlib
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.deploy import Database, condition
+from fauna_client import QueryError, fql
+from fauna_operator.model.dates import epoch
+from kind_test_helpers.faults import Faults
+from support.e2e import sites as guide
+from support.e2e.backups import TIMEOUT_S, BackupEnv, take_retained_backup
+from support.e2e.lost_writes import Writers, presence_runs
+from support.e2e.restores import format_target_time
+from support.e2e.sessions import connect
+from support.e2e.sites import Sites, await_following, await_reason, await_status, two_sites
+from support.e2e.workload import Workload
+
+pytestmark = pytest.mark.e2e
+
+WRITES = 50  # between two steps
+NUMBERS = "T.all().order(.n).map(.n).toArray()"
+
+
+def write(site: Database, text: str) -> int:
+    """Run a query and return its transaction time in microseconds."""
+    with connect(site) as client:
+        return client.run(fql(text)).txn_ts
+
+
+def await_numbers(site: Database, expected: list[int]) -> None:
+    def has_numbers() -> bool:
+        with connect(site) as client:
+            return bool(client.query(f"if (Collection.byName('T') != null) {NUMBERS}") == expected)
+
+    wait_for(f"{expected} in {site.namespace}", has_numbers, seconds_max=TIMEOUT_S / 2, every=0.5)
+
+
+def assert_read_only(site: Database) -> None:
+    with pytest.raises(QueryError) as refusal:
+        write(site, 'Collection.create({name: "Refused"}).name')
+    assert "read_only_standby" == refusal.value.code
+
+
+def access(site: Database) -> tuple[list[str], str, str | None]:
+    return [site.endpoint()], site.secret(), site.ca_file()
+
+
+@contextlib.contextmanager
+def clients(site: Database) -> Iterator[Workload]:
+    """Run clients against a site, and check their history at the end."""
+    endpoints, secret, ca_file = access(site)
+    with Workload(endpoints, secret, ca_file=ca_file, clients=2) as workload:
+        yield workload
+    print(workload.report())
+    workload.assert_linearizable(acknowledged_min=WRITES)
+
+
+def switch(sites: Sites, workload: Workload, commands: str, to: Database) -> None:
+    """Run the commands of a switchover under load, and move the clients to the new primary."""
+    destination = access(to)
+    workload.run_until(writes=WRITES)
+    with workload.fault(f"switchover to {to.namespace}"):
+        sites.run(commands)
+        workload.move(*destination)
+    workload.run_until(writes=WRITES)
+
+
+def fail_over(sites: Sites) -> None:
+    """Destroy the source under load, and check that the standby has a prefix of its writes."""
+    with Writers(sites.east) as writers:
+        writers.run_until(writes=WRITES)
+        first = min(writers.acknowledged)
+        wait_for("the first write", lambda: has_kept(sites.west, first), seconds_max=TIMEOUT_S)
+        writers.run_until(writes=WRITES)
+        guide.destroy(sites.east)
+        began_s = time.monotonic()
+        output = sites.run(guide.FAIL_OVER)
+        after = write(sites.west, 'Collection.create({name: "After"}).name')
+        took_s = time.monotonic() - began_s
+    present, last = writers.read_back(sites.west), sites.west.status()["promotion"]
+    last_us = round(epoch(last["lastTransactionTime"]) * 1e6)
+    assert last["lastTransactionTime"] in output
+    assert presence_runs(writers.acknowledged, present) in ([True], [True, False])
+    assert all((ts <= last_us) == (n in present) for n, ts in writers.acknowledged.items())
+    assert last_us < after
+    lost_s = max(0, max(writers.acknowledged.values()) - last_us) / 1e6
+    print(f"failover: {took_s:.1f} s until the first write, {lost_s:.1f} s of writes lost")
+
+
+def has_kept(site: Database, number: int) -> bool:
+    with connect(site) as client, contextlib.suppress(QueryError):  # the collection is missing
+        return bool(client.query(f"Kept.where(.number == {number}).count()"))
+    return False
+
+
+def test_standby_follows_switches_over_and_back_and_fails_over(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with two_sites(Database(kubernetes, namespace), tmp_path) as sites:
+        east, west = sites.east, sites.west
+        await_status(east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
+        assert f"read-only standby of {namespace}/orders" in sites.run(guide.CREATE)
+        assert "Standby" in sites.run(guide.LIST)
+        assert_read_only(west)
+
+        with clients(east) as workload:
+            switch(sites, workload, guide.SWITCH_OVER, west)
+            assert_read_only(east)
+            sites.run(guide.FOLLOW_NEW_SOURCE)
+            # It follows only if its state hash equals the one with which the standby was promoted.
+            await_following(east)
+            switch(sites, workload, guide.SWITCH_BACK, east)
+        await_following(west)
+
+        fail_over(sites)
+        await_status(west, "a backup", lambda status: "backupName" in status["promotion"])
+
+
+def run_with_faults(sites: Sites, commands: str, site: Database) -> str:
+    """Run commands while the store is down and the site's operator and leader are killed."""
+    cluster, faults = site.cluster, Faults.of(site.cluster)
+    sites.server.kill()
+    with ThreadPoolExecutor() as pool:
+        output = pool.submit(sites.run, commands)
+        await_status(site, "the step to wait", lambda status: condition(status, "Ready") == "False")
+        for selector in ("app.kubernetes.io/name=fauna-operator", "fauna.dev/role=leader"):
+            for pod in guide.pod_names(cluster, site.namespace, selector):
+                faults.kill(site.namespace, pod)
+        assert not output.done(), output.result()
+        sites.server.start()
+        return output.result()
+
+
+@pytest.mark.extended
+def test_every_step_survives_the_loss_of_the_operator_the_leader_and_the_store(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with two_sites(Database(kubernetes, namespace), tmp_path, standby_replicas=3) as sites:
+        east, west = sites.east, sites.west
+        await_status(east, "a backup", lambda s: "lastSuccessfulName" in s.get("backup", {}))
+        run_with_faults(sites, guide.CREATE, west)
+
+        with clients(east) as workload:
+            run_with_faults(sites, "kubectl fauna -n west replace orders 1", west)
+            for old, new in ((east, west), (west, east)):
+                workload.run_until(writes=WRITES)
+                run_with_faults(sites, f"kubectl fauna -n {old.namespace} demote orders", old)
+                token = old.status()["standby"]["demotionToken"]
+                promote = f"kubectl fauna -n {new.namespace} promote orders --token '{token}'"
+                run_with_faults(sites, promote, new)
+                assert sites.export(old) == sites.export(new) != {}
+                workload.move(*access(new))
+                sites.run(guide.FOLLOW_NEW_SOURCE)
+                await_following(old)
+
+        write(east, 'Collection.create({name: "T"}).name')
+        write(east, "T.create({n: 1}).n")
+        await_numbers(west, [1])
+        exported = sites.export(east)
+        guide.destroy(east)
+        run_with_faults(sites, guide.FAIL_OVER, west)
+        assert exported == sites.export(west)
+        write(west, "T.create({n: 2}).n")
+
+
+@pytest.mark.extended
+def test_standby_is_reseeded_after_a_gap_and_undoes_a_mistake_with_a_delay(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with two_sites(Database(kubernetes, namespace), tmp_path) as sites:
+        east, west, source = sites.east, sites.west, BackupEnv(sites.east, sites.server)
+        sites.run(guide.CREATE)  # the source may have no backup yet
+        write(east, 'Collection.create({name: "T"}).name')
+
+        def write_and_archive(number: int) -> int:
+            ts = write(east, f"T.create({{n: {number}}}).n")
+            archived = lambda: source.archive_status().get("archived_ts", 0) >= ts  # noqa: E731
+            wait_for("the write to be archived", archived, seconds_max=TIMEOUT_S)
+            return ts
+
+        def segments() -> set[Path]:
+            return set(sites.server.data.glob("backups/east/*/log/*/*.zst"))
+
+        write_and_archive(1)
+        await_numbers(west, [1])
+
+        # A segment is lost while the delay keeps the standby from reading it.
+        sites.run(guide.DELAY)
+        sites.run("kubectl -n west rollout status deployment/orders-replay")
+        await_status(west, "the delay", lambda status: status["standby"]["lagSeconds"] > 20)
+        known = segments()
+        write_and_archive(2)
+        lost = segments() - known
+        write_and_archive(3)
+        for segment in lost:
+            segment.unlink()
+        sites.run(guide.DELAY.replace("1h", "0s"))
+        await_reason(west, "Replaying", "ArchiveGap")
+        await_numbers(west, [1])
+        sites.run(guide.RESEED_AFTER_GAP)
+        take_retained_backup(source, "after-gap")
+        await_status(west, "the reseed", lambda s: s["incarnation"] == 2 and "recovery" not in s)
+        await_following(west)
+        await_numbers(west, [1, 2, 3])
+        assert_read_only(west)
+
+        sites.run(guide.DELAY)
+        sites.run("kubectl -n west rollout status deployment/orders-replay")
+        await_status(west, "the delay", lambda status: status["standby"]["lagSeconds"] > 20)
+        before = format_target_time(write_and_archive(4))
+        write(east, "T.all().forEach(.delete())")
+        write_and_archive(5)
+        await_numbers(west, [1, 2, 3])
+        began_s = time.monotonic()
+        sites.run(guide.PROMOTE_AT_TIME.replace("2026-11-22T10:00:00Z", before))
+        write(west, "T.create({n: 6}).n")
+        print(f"delayed standby: {time.monotonic() - began_s:.1f} s until the first write")
+        await_numbers(west, [1, 2, 3, 4, 6])
+
+
+@pytest.mark.extended
+def test_roles_change_only_with_consent(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    with two_sites(Database(kubernetes, namespace), tmp_path) as sites:
+        east, west = sites.east, sites.west
+        write(east, 'Collection.create({name: "T"}).name')
+        write(east, "T.create({n: 1}).n")
+        sites.run(guide.CREATE)
+        await_numbers(west, [1])
+
+        # A demotion survives the removal of spec.standby, and is undone on request.
+        kubernetes.api.merge(east.path, {"spec": {"standby": {}}})
+        await_status(east, "the token", lambda status: "demotionToken" in status.get("standby", {}))
+        kubernetes.api.merge(east.path, {"spec": {"standby": None}})
+        await_reason(east, "Ready", "PromotionNotConfirmed")
+        assert_read_only(east)
+        sites.run(guide.UNDO_DEMOTION)
+        write(east, "T.create({n: 2}).n")
+        await_numbers(west, [1, 2])
+
+        # The standby is promoted while its source runs, and its old manifest is applied again.
+        sites.run(guide.PROMOTE_BY_MANIFEST)
+        await_status(west, "the promotion", lambda status: status["role"] == "Primary")
+        kubernetes.api.merge(west.path, {"spec": {"standby": {"promote": None}}})
+        await_reason(west, "Ready", "DemotionNotConfirmed")
+        write(west, "T.create({n: -1}).n")
+        write(east, "T.create({n: 3}).n")
+
+        # Its own write is discarded only with consent.
+        sites.run("kubectl fauna -n west demote orders")
+        await_reason(west, "Replaying", "Diverged")
+        assert "writes of its own" in sites.run(guide.RESEED, code=1)
+        await_numbers(west, [-1, 1, 2])
+        began_s = time.monotonic()
+        sites.run(f"{guide.RESEED.strip()} --accept-data-loss")
+        print(f"reseed: {time.monotonic() - began_s:.1f} s")
+        await_following(west)
+        await_numbers(west, [1, 2, 3])
+
+        sites.server.kill()
+        sites.run(guide.FORCE)
+        write(west, "T.create({n: 4}).n")
+        await_numbers(west, [1, 2, 3, 4])

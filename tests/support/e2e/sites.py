@@ -1,0 +1,147 @@
+"""Two namespaces that share only an S3 server, and the commands of the disaster recovery guide.
+
+Each namespace has its own operator. The guide calls them `east` and `west`.
+"""
+
+import contextlib
+import json
+import re
+import signal
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
+from fauna_operator.model.conditions import find_condition
+from kind_test_helpers.faults import Faults
+from support.e2e.backups import SECRET, TIMEOUT_S, backup_store
+from support.e2e.terminal import Terminal
+from support.s3 import S3Server
+
+GUIDE = (REPOSITORY / "docs/how-to/disaster-recovery.md").read_text()
+EXAMPLE = (REPOSITORY / "examples/standby.yaml").read_text()
+ENDPOINT = "http://minio.storage.svc:9000"
+# The guide's blocks of commands, in its order.
+(
+    CREATE,
+    LIST,
+    SWITCH_OVER,
+    FOLLOW_NEW_SOURCE,
+    SWITCH_BACK,
+    UNDO_DEMOTION,
+    FAIL_OVER,
+    FORCE,
+    DELAY,
+    PROMOTE_AT_TIME,
+    RESEED,
+    RESEED_AFTER_GAP,
+    PROMOTE_BY_MANIFEST,
+) = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+
+
+@dataclass(frozen=True)
+class Sites:
+    """A running source in `east`, and the manifest of its standby in `west`."""
+
+    east: Database
+    west: Database
+    server: S3Server
+    terminal: Terminal
+    folder: Path
+
+    def localized(self, text: str) -> str:
+        """Replace the guide's namespaces and the address of its store."""
+        for name, site in (("east", self.east), ("west", self.west)):
+            text = re.sub(rf"(?<=-n ){name}\b|\b{name}(?=/orders)", site.namespace, text)
+        return text.replace(ENDPOINT, self.server.endpoint)
+
+    def run(self, commands: str, code: int = 0) -> str:
+        """Run a block of commands, check its exit code and return its output."""
+        actual, output = self.terminal.run(f"set -e; cd {self.folder}\n{self.localized(commands)}")
+        assert code == actual, output
+        return output
+
+    def export(self, site: Database) -> dict[str, bytes]:
+        """Return the schema and the documents of an export, by file name."""
+        folder = self.folder / f"export-{len(list(self.folder.glob('export-*')))}"
+        self.run(f"kubectl fauna -n {site.namespace} export orders {folder}")
+        files = (*folder.rglob("*.jsonl"), *folder.rglob("*.fsl"))
+        return {str(path.relative_to(folder)): path.read_bytes() for path in files}
+
+
+@contextlib.contextmanager
+def two_sites(east: Database, folder: Path, *, standby_replicas: int = 1) -> Iterator[Sites]:
+    """Create a second namespace, an operator in each, and a source with one member in `east`."""
+    cluster, west = east.cluster, Database(east.cluster, f"{east.namespace}-west")
+    cluster.make_namespace(west.namespace)
+    try:
+        with backup_store(cluster, east.namespace, folder / "s3") as server:
+            server.url("backups")
+            secret = cluster.get("secret", SECRET, east.namespace)
+            cluster.apply({**secret, "metadata": {"name": SECRET, "namespace": west.namespace}})
+            sites = Sites(east, west, server, Terminal(east, folder), folder)
+            spec = yaml.safe_load(sites.localized(EXAMPLE))["spec"]
+            deploy.install_operator(cluster, east.namespace, replicas=1)
+            backup = {**spec["backup"], "storage": spec["standby"]["source"]["storage"]}
+            ignore = {"existingBackups": "Ignore"}  # saves the time of a Job
+            east.create(deploy.manifest(cluster, replicas=1, backup=backup, bootstrap=ignore))
+            deploy.install_operator(cluster, west.namespace, replicas=1)
+            spec |= {"replicas": standby_replicas, "bootstrap": ignore}
+            (folder / "standby.yaml").write_text(json.dumps(deploy.manifest(cluster, **spec)))
+            east.await_ready()
+            yield sites
+    finally:
+        cluster.kubectl("delete", "namespace", west.namespace, "--wait=false")
+
+
+def await_status(site: Database, what: str, check: Callable[[Json], Any]) -> Json:
+    """Return the first status that passes `check`. A timeout includes the last one."""
+
+    def reached() -> Json | None:
+        status = site.status()
+        return status if check(status) else None
+
+    try:
+        return wait_for(f"{site.namespace}: {what}", reached, seconds_max=TIMEOUT_S / 2)
+    except Exception as error:
+        error.add_note(deploy.describe(site.status()))
+        raise
+
+
+def await_reason(site: Database, kind: str, reason: str) -> Json:
+    """Wait until a condition has this reason, and return the status."""
+    what = f"{kind} to be {reason}"
+    return await_status(site, what, lambda s: find_condition(s, kind).get("reason") == reason)
+
+
+def await_following(site: Database) -> Json:
+    """Wait until a standby has no writes of its own and applies its source's log."""
+    await_status(site, "a source", lambda status: "archive" in status.get("standby", {}))
+    return await_reason(site, "Replaying", "Replaying")
+
+
+def pod_names(cluster: Cluster, namespace: str, selector: str) -> list[str]:
+    """Return the names of the running pods that match a label selector."""
+    query = f"labelSelector={selector}&fieldSelector=status.phase=Running"
+    pods = cluster.api.items(f"/api/v1/namespaces/{namespace}/pods?{query}")
+    return [pod["metadata"]["name"] for pod in pods]
+
+
+def destroy(site: Database) -> None:
+    """Stop a cluster's archiver and members without warning, and delete it with its volumes."""
+    cluster, namespace = site.cluster, site.namespace
+    pods = pod_names(cluster, namespace, "fauna.dev/component%20in%20(archive,member)")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda pod: Faults.of(cluster).kill(namespace, pod, signal.SIGSTOP), pods))
+    cluster.kubectl("delete", "-n", namespace, "faunacluster", site.name, "--wait=false")
+    now = ("--wait=false", "--grace-period=1")
+    cluster.kubectl("delete", "-n", namespace, "pod,pvc", "-l", "fauna.dev/cluster", *now)
