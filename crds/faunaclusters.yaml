@@ -1905,8 +1905,8 @@ spec:
                         - rule: has(self.token) || self.acceptDataLoss
                           message: standby.promote requires the source's demotion token, or
                             acceptDataLoss, because the source may still accept writes
-                        - rule: '!has(self.token) || (!has(self.targetTime) && !self.force)'
-                          message: standby.promote.token cannot be combined with targetTime or force
+                        - rule: '!has(self.token) || !has(self.targetTime)'
+                          message: standby.promote.token cannot be combined with targetTime
                       properties:
                         confirm:
                           description: >-
@@ -1940,7 +1940,8 @@ spec:
                         force:
                           description: >-
                             Promote with the data that the standby has, even if the store is
-                            unreachable, the replayer is not running or the replay has stopped.
+                            unreachable, the replayer is not running or the replay has stopped. A
+                            `token` must still be reached.
                           type: boolean
                           default: false
                     demote:

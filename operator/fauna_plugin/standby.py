@@ -57,8 +57,10 @@ def promote(
     Sets spec.standby.promote. The standby first applies everything in its source's store. With
     --accept-data-loss, this also undoes a demotion.
     """
-    if token and (accept_data_loss or target_time or force):
-        raise click.UsageError("--token cannot be combined with options that can lose writes")
+    if token and (accept_data_loss or target_time):
+        raise click.UsageError(
+            "--token cannot be combined with --accept-data-loss or --target-time"
+        )
     status = _get(kubectl, name)["status"]
     if status["role"] == STANDBY:
         if not token and not accept_data_loss:

@@ -43,6 +43,7 @@ def manifest(name: str = "orders", **spec: Any) -> str:
 
 
 STORE = {"s3": {"bucket": "backups"}}
+TIME = "2026-01-01T00:00:00Z"
 PROMOTE = {"confirm": "standby-0123abcd"}
 INVALID_SPECS = [
     ({"standby": {"source": {"storage": STORE}}}, "must set clusterName or clusterID"),
@@ -51,7 +52,7 @@ INVALID_SPECS = [
     ({"standby": {"reseed": {"afterGap": True}}}, "reseed requires standby.source"),
     ({"standby": {"promote": {"acceptDataLoss": True}}}, "spec.standby.promote.confirm"),
     ({"standby": {"promote": PROMOTE}}, "requires the source's demotion token"),
-    ({"standby": {"promote": {**PROMOTE, "token": "t", "force": True}}}, "cannot be combined"),
+    ({"standby": {"promote": {**PROMOTE, "token": "t", "targetTime": TIME}}}, "cannot be combined"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),

@@ -13,7 +13,7 @@ import pytest
 
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
-from devcluster.deploy import Database, condition
+from devcluster.deploy import Database, exists
 from fauna_client import QueryError, fql
 from fauna_operator.model.dates import epoch
 from kind_test_helpers.faults import Faults
@@ -129,15 +129,22 @@ def test_standby_follows_switches_over_and_back_and_fails_over(
 def run_with_faults(sites: Sites, commands: str, site: Database) -> str:
     """Run commands while the store is down and the site's operator and leader are killed."""
     cluster, faults = site.cluster, Faults.of(site.cluster)
+
+    def observed_generation() -> int:
+        return int(site.status()["observedGeneration"]) if exists(cluster, site.path) else 0
+
+    before = observed_generation()
     sites.server.kill()
     with ThreadPoolExecutor() as pool:
         output = pool.submit(sites.run, commands)
-        await_status(site, "the step to wait", lambda status: condition(status, "Ready") == "False")
-        for selector in ("app.kubernetes.io/name=fauna-operator", "fauna.dev/role=leader"):
-            for pod in guide.pod_names(cluster, site.namespace, selector):
-                faults.kill(site.namespace, pod)
-        assert not output.done(), output.result()
-        sites.server.start()
+        try:
+            wait_for("the step to begin", lambda: observed_generation() > before, seconds_max=60)
+            for selector in ("fauna.dev/role=leader", "app.kubernetes.io/name=fauna-operator"):
+                for pod in guide.pod_names(cluster, site.namespace, selector):
+                    faults.kill(site.namespace, pod)
+            assert not output.done(), output.result()
+        finally:
+            sites.server.start()
         return output.result()
 
 

@@ -70,7 +70,7 @@ def kubectl(monkeypatch: pytest.MonkeyPatch) -> FakeKubectl:
 def test_promotion_needs_a_token_or_consent(kubectl: FakeKubectl) -> None:
     with pytest.raises(Refused, match="Nothing was changed"):
         kubectl.run(standby.promote, "--force")
-    assert 2 == kubectl.run(standby.promote, "--token=t", "--force").exit_code
+    assert 2 == kubectl.run(standby.promote, "--token=t", "--accept-data-loss").exit_code
     assert 0 == kubectl.patches
 
 
