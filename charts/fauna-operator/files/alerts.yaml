@@ -189,7 +189,9 @@ groups:
           runbook_url: RUNBOOKS/FaunaStandbyNotReplaying.md
       - alert: FaunaStandbyLagging
         expr: |-
-          max by (namespace, fauna_dev_cluster) (faunadb_standby_lag_seconds - faunadb_standby_delay_seconds) > 60
+          # Only the leader knows the delay.
+          max by (namespace, fauna_dev_cluster) (faunadb_standby_lag_seconds)
+          - max by (namespace, fauna_dev_cluster) (faunadb_standby_delay_seconds) > 60
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -526,5 +526,7 @@ FaunaStandbyLagging:
   - name: the lag is the configured delay
     at: 6
     series:
+      faunadb_standby_lag_seconds{namespace="shop", fauna_dev_cluster="orders", pod="orders-2"}: 3610
+      faunadb_standby_delay_seconds{namespace="shop", fauna_dev_cluster="orders", pod="orders-2"}: 0
       faunadb_standby_lag_seconds{MEMBER}: 3610
       faunadb_standby_delay_seconds{MEMBER}: 3600
