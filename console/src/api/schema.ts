@@ -19,6 +19,7 @@ export interface Review {
 export interface Staged {
   version: number;
   status: "none" | "pending" | "ready" | "failed";
+  pending_summary: string;
   diff: string;
 }
 

@@ -749,6 +749,22 @@ def test_write_with_an_unknown_outcome_is_reported_and_sent_once(
     assert (1, {"@int": "1"}) == (len(sent), database.query("Thing.all().count()"))
 
 
+def test_staged_schema_that_cannot_be_committed_shows_why(tab: Tab, database: Database) -> None:
+    database.query("Thing.definition.delete(); Role.create({ name: 'clerk' })")
+    tab.go_to("Schema")
+    tab.write("Schema file", "collection Pet {}")
+    tab.click("Review and push")
+    tab.dialog.get_by_role("checkbox").check()
+    tab.confirm("Stage")
+    database.query("Key.create({ role: 'clerk' })")
+
+    tab.page.reload()
+
+    expect(tab.page.get_by_text("Failed to delete Role `clerk`")).to_be_visible()
+    expect(tab.button("Commit")).to_be_hidden()
+    screenshot(tab, "staged-failure")
+
+
 def test_schema_is_validated_and_reviewed_before_a_push(tab: Tab, database: Database) -> None:
     names = "Collection.all().map(.name).toArray()"
     tab.go_to("Schema")

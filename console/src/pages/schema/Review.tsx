@@ -19,7 +19,7 @@ import { Notice } from "../../ui/states";
 const STAGED_STATES = {
   pending: "A schema is staged, and its indexes are being built.",
   ready: "A staged schema is ready to commit.",
-  failed: "A schema is staged, but an index could not be built.",
+  failed: "A schema is staged, but it cannot be committed.",
 };
 
 export function changedFiles(before: Files, after: Files): string[] {
@@ -94,7 +94,10 @@ export function StagedNotice(props: { client: Client; staged: Staged; onChanged(
   const label = action === "commit" ? "Commit" : "Abandon";
   return (
     <Notice tone={staged.status === "failed" ? "warning" : "info"}>
-      <p>{STAGED_STATES[staged.status]} The editor shows the active schema.</p>
+      <div>
+        <p>{STAGED_STATES[staged.status]} The editor shows the active schema.</p>
+        {staged.status === "failed" && <pre>{staged.pending_summary}</pre>}
+      </div>
       <Button onClick={() => setAction("abandon")}>Abandon</Button>
       {staged.status === "ready" && <Button onClick={() => setAction("commit")}>Commit</Button>}
       {staged.status === "pending" && <Button onClick={onChanged}>Refresh</Button>}

@@ -194,7 +194,7 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
         message = "the new schema is staged and becomes active when its indexes are built"
         yield Blocked("BuildingIndexes", f"{message}:\n{diff.staging_summary}")
     else:
-        message = "an index of the new schema could not be built; change or remove it"
+        message = "the new schema is staged and cannot be committed; correct the cause"
         yield Blocked("IndexBuildFailed", f"{message}:\n{diff.staging_summary}")
 
 
