@@ -664,9 +664,6 @@ def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browse
         expect(tab.dialog).to_contain_text("exceed the limit")
         tab.confirm("Close")
 
-        search(tab, f"ticket {count - 1}")
-        expect_ids(tab, count - 1)
-        search(tab, "")
         tab.click("Filter")
         set_filter(tab, "group", "is", "7")
         expect_ids(tab, *range(7, 5000, 100))
@@ -677,29 +674,47 @@ def test_large_collection_is_filtered_sorted_counted_and_indexed(browser: Browse
         tab.click("Sort by n")
         expect_ids(tab, *newest[:50])
 
-        # The server ends the same query for real if it gets 1 ms.
-        hurried = {"x-query-timeout-ms": "1"}
-        tab.page.route(
-            "**/query/1",
-            lambda route: route.continue_(headers=route.request.headers | hurried),
-            times=1,
-        )
+        exceed_next_time_limit(tab)
         tab.click("Next")
-        expect(tab.alert).to_contain_text("exceeded its time limit")
-        tab.click("Create the index")
-        tab.confirm("Create")
-        progress = re.compile(rf"building[1-9][\d,]* of {count:,} documents")
-        expect(tab.rows("Indexes")).to_contain_text([progress])
-        screenshot(tab, "indexes")
-        expect(tab.rows("Indexes")).to_contain_text(["complete"], timeout=BUILD_TIMEOUT_MS)
-
-        tab.click("Documents")
+        create_advised_index(tab, count)
         tab.click("Next")
         expect_ids(tab, *newest[50:100])
         screenshot(tab, "large")
         tab.click("Open in editor")
         tab.click("Run and explain")
         expect(tab.rows("Plan").last).to_contain_text("indexThingbyGroupN")
+
+        # A scan of this many texts can exceed the time limit, so the search needs an index too.
+        tab.go_to("Collections")
+        expect_ids(tab, *newest[:50])
+        exceed_next_time_limit(tab)
+        search(tab, f"ticket {newest[0]}")
+        create_advised_index(tab, count)
+        expect_ids(tab, newest[0])
+        screenshot(tab, "search")
+
+
+def exceed_next_time_limit(tab: Tab) -> None:
+    """Give the next query 1 ms, so that the server ends it on a machine of any speed."""
+    hurried = {"x-query-timeout-ms": "1"}
+    tab.page.route(
+        "**/query/1",
+        lambda route: route.continue_(headers=route.request.headers | hurried),
+        times=1,
+    )
+
+
+def create_advised_index(tab: Tab, count: int) -> None:
+    """Follow the advice after a timeout, watch the build, and return to the documents."""
+    expect(tab.alert).to_contain_text("exceeded its time limit")
+    tab.click("Create the index")
+    tab.confirm("Create")
+    building = tab.rows("Indexes").filter(has_text="building")
+    expect(building).to_contain_text([re.compile(rf"[1-9][\d,]* of {count:,} documents")])
+    screenshot(tab, "indexes")
+    expect(building).to_have_count(0, timeout=BUILD_TIMEOUT_MS)
+    expect(tab.rows("Indexes").filter(has_not_text="complete")).to_have_count(0)
+    tab.click("Documents")
 
 
 def expect_count(tab: Tab, count: int) -> None:
