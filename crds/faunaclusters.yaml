@@ -125,6 +125,13 @@ spec:
                 == (has(self.spec.standby) && has(self.spec.standby.source))
               message: standby.source cannot be added or removed while the cluster is being
                 bootstrapped; delete the FaunaCluster and create it again
+            - rule: >-
+                !has(self.spec.standby) || !has(self.spec.standby.source)
+                || !has(self.spec.standby.source.storage.encryption)
+                || !has(self.spec.backup) || !has(self.spec.backup.storage)
+                || has(self.spec.backup.storage.encryption)
+              message: a standby of an encrypted store must also set backup.storage.encryption,
+                or its own backups would hold the same data unencrypted
           properties:
             apiVersion:
               description: The API group and version of this resource.

@@ -45,7 +45,12 @@ def manifest(name: str = "orders", **spec: Any) -> str:
 STORE = {"s3": {"bucket": "backups"}}
 TIME = "2026-01-01T00:00:00Z"
 PROMOTE = {"confirm": "standby-0123abcd"}
+ENCRYPTED_SOURCE = {"storage": {**STORE, "encryption": {"secretName": "k"}}, "clusterName": "a/b"}
 INVALID_SPECS = [
+    (
+        {"standby": {"source": ENCRYPTED_SOURCE}, "backup": {"storage": STORE}},
+        "must also set backup.storage.encryption",
+    ),
     ({"standby": {"source": {"storage": STORE}}}, "must set clusterName or clusterID"),
     ({"standby": {"source": {"storage": STORE, "clusterName": "orders"}}}, "source.clusterName"),
     ({"standby": {"delay": "9000h"}}, "delay must be at most 8760h"),
