@@ -214,7 +214,8 @@ class Session:
             except _Failed as failure:
                 cost = self._describe_cost(failure.stats, time.monotonic() - began_s)
                 raise _Failed("\n".join([str(failure), *cost])) from None
-            cost = self._describe_cost(self._last_response["stats"], time.monotonic() - began_s)
+            stats = self._last_response.get("stats", {})
+            cost = self._describe_cost(stats, time.monotonic() - began_s)
             is_text = self._format == "fql" and isinstance(data, str)
             if self._format == "table" and isinstance(data, dict | list):
                 _print_table(_elements(data))
