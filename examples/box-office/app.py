@@ -56,7 +56,8 @@ def main(command: str = "", *arguments: str) -> None:
     except AbortError as error:
         sys.exit(error.abort)
     except ServiceError as error:
-        sys.exit(error.summary or error.message)
+        causes = [each.message for each in error.constraint_failures or []]
+        sys.exit("\n".join([error.message, *causes]))
     except KeyboardInterrupt:
         pass
     finally:
