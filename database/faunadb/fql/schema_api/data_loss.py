@@ -12,14 +12,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from faunadb.fql.catalog.protection import shortens_history, shortens_ttl
-from faunadb.fql.fsl.files import (
-    KINDS,
-    Change,
-    Files,
-    diff_definitions,
-    live_definitions,
-    parse_files,
-)
+from faunadb.fql.fsl.files import KINDS, Change
 from faunadb.fql.fsl.to_definition import Fields, path_text
 from faunadb.fql.migrations.statements import parse_statements, unapplied
 from faunadb.fql.runtime.authorization import ADMIN_ONLY_COLLECTIONS
@@ -42,15 +35,12 @@ class DataLoss(msgspec.Struct, frozen=True):
     description: str
 
 
-def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
-    """Return the changes that discard data if `files` replace the active schema.
-
-    Raises `InvalidSchemaFiles` if the files cannot be parsed.
-    """
+def find_data_loss(rt: Runtime, changes: Iterable[Change]) -> list[DataLoss]:
+    """Return those `changes` of the active schema that discard data."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     pushed_us = max((each.ts or 0 for each in sources if each.data["name"] != STAGED), default=0)
     losses = []
-    for change in diff_definitions(live_definitions(rt), parse_files(files).definitions):
+    for change in changes:
         coll, name = change.key
         if coll != SystemCollection.COLLECTION or change.before is None:
             continue

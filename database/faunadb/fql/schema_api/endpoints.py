@@ -264,9 +264,9 @@ def _warnings(rt: Runtime) -> list[str]:
 
 
 def _validate_with_details(rt: Runtime, files: Files) -> dict[str, Any]:
-    changes = diff_definitions(live_definitions(rt), parse_files(files).definitions)
+    changes = list(diff_definitions(live_definitions(rt), parse_files(files).definitions))
     details = {
-        "data_loss": find_data_loss(rt, files),
+        "data_loss": find_data_loss(rt, changes),
         "destructive": describe_destructive(rt, changes),
     }
     with rt.view.catalog.staging():
