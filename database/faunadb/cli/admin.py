@@ -167,8 +167,9 @@ def promote(
         raise click.UsageError(f"--target-time: {error}") from None
     body = {"token": token, "accept_data_loss": accept_data_loss}
     body |= {"target_ts": target_ts, "force": force}
+    send = partial(call, **connection, path="/cluster/promote", body=body)
     shown = ""
-    while "error" in (response := call(**connection, path="/cluster/promote", body=body)):
+    while "error" in (response := send(expected_errors=("promotion_pending",))):
         if (message := response["error"]["message"]) != shown:
             click.echo(f"Waiting: {(shown := message)}", err=True)
     if promotion := response["promotion"]:
@@ -272,15 +273,17 @@ def call(
     server_name: str | None,
     path: str,
     body: dict[str, Any] | None = None,
+    *,
+    expected_errors: tuple[str, ...] = (),
 ) -> Any:
     """Send a GET, or a POST if `body` is given, and return the JSON response.
 
-    Exits on any error but `promotion_pending`, after which the request must be repeated.
+    Exits on an error, unless its code is one of the `expected_errors`.
     """
     code, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
     if code != 200:
         error_body = response.get("error", {}) if isinstance(response, dict) else {}
-        if error_body.get("code") == "promotion_pending":
+        if error_body.get("code") in expected_errors:
             return response
         fail(
             1,

@@ -5,6 +5,8 @@ from typing import Any
 
 import click
 
+from faunadb.cli.options import option_group
+
 _DIRECTORY = click.Path(file_okay=False, path_type=Path)
 _EXISTING_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
 
@@ -49,20 +51,21 @@ def _key_option(command: Any) -> Any:
     )(command)
 
 
-def _member_options(command: Any) -> Any:
-    command = click.option(
+_member_options = option_group(
+    click.option(
+        "--members",
+        required=True,
+        metavar="HOST:8444[,…]",
+        help="Comma-separated admin API addresses of the members.",
+    ),
+    click.option(
         "--tls-dir",
         required=True,
         type=_EXISTING_DIRECTORY,
         envvar="FAUNADB_TLS_DIR",
         help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
-    )(command)
-    return click.option(
-        "--members",
-        required=True,
-        metavar="HOST:8444[,…]",
-        help="Comma-separated admin API addresses of the members.",
-    )(command)
+    ),
+)
 
 
 def _delay_option(command: Any) -> Any:

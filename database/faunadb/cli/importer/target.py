@@ -47,8 +47,7 @@ class Target(ClusterClient):
     def count_missing(self, collection: str, ids: set[int]) -> int:
         """Return how many of `ids` have no document. The collection need not exist."""
         arguments = {"name": collection, "ids": [*map(str, ids)]}
-        body = msgspec.json.encode({"query": _COUNT_MISSING, "arguments": arguments})
-        return int(self.post_json("/query/1", body, dict[str, Any])["data"])
+        return int(self._query(_COUNT_MISSING, arguments)["data"])
 
     def count(self, collection: str) -> tuple[int, int]:
         """Return the number of documents, and the time of the last read in microseconds."""

@@ -92,10 +92,8 @@ class TimeReader:
             return None
         days = time.nanos // _DAY_NS
         with suppress(OverflowError):
-            for date in (
-                Date(days),
-                Date(days + 1),
-            ):  # East of UTC, a day begins on the day before.
+            # East of UTC, a day begins on the day before.
+            for date in (Date(days), Date(days + 1)):
                 if time == self._start_of(date):
                     return date
         return None
