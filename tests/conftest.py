@@ -5,6 +5,7 @@ examples in every run, so that a failure in CI can be reproduced. `--hypothesis-
 generates new examples, as the tests of `make test-extended` do.
 """
 
+import gc
 import sys
 import tracemalloc
 from typing import Any
@@ -15,6 +16,14 @@ settings.register_profile("random", deadline=None, derandomize=False)
 settings.register_profile("reproducible", deadline=None, derandomize=True)
 if settings.get_current_profile_name() == "default":
     settings.load_profile("reproducible")
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the modules and the collected tests from garbage collection.
+
+    They are millions of objects, which every full collection during a test would otherwise visit.
+    """
+    gc.freeze()
 
 
 def _keep_coverage_out_of_memory_measurements(tool: Any) -> None:

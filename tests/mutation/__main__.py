@@ -18,10 +18,12 @@ validated by the hash of its source.
 
 import argparse
 import compileall
+import gc
 import importlib
 import json
 import os
 import py_compile
+import resource
 import shutil
 import signal
 import sys
@@ -39,17 +41,20 @@ from mutation import MUTATIONS, Mutation
 from mutation.model import HANG, apply_mutation, copy_database
 
 CHECKOUT = Path(__file__).parents[2]
-RUN_S_MAX = 60.0  # the slowest test takes 5 s on an idle machine
-BASELINE_S_MAX = 300.0
+# A run hangs if it exceeds either limit. Only the first is tight, because the machine may be busy.
+RUN_CPU_S_MAX = 60  # the slowest test takes 5 s
+RUN_S_MAX = 600.0
+BASELINE_FACTOR = 5  # the run without a mutation has all the tests, and this multiple of the limits
 EXCLUDED = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
-PRELOADED = ("lmdb", "crc32c", "sortedcontainers", "cryptography.x509", "pyuca")
+PRELOADED = (
+    *("aiohttp.web", "asyncio", "click", "crc32c", "cryptography.x509", "httpx", "lmdb", "pdb"),
+    *("pyuca", "sortedcontainers", "yaml", "_hypothesis_pytestplugin"),
+)
 OPTIONS = [
-    "-q",
-    "-p",
-    "no:cacheprovider",
+    *("-q", "-p", "no:cacheprovider"),
+    # Only the type of an exception matters, and most of a run's time is its startup.
+    *("--assert=plain", "--tb=line", "--disable-plugin-autoload", "-p", "_hypothesis_pytestplugin"),
     "--hypothesis-seed=1",  # generate the same examples in every run
-    "-W",
-    "ignore::pytest.PytestAssertRewriteWarning",  # caused by the preloaded modules
 ]
 
 
@@ -66,6 +71,11 @@ class Run(msgspec.Struct):
     original_text: str = ""
     pid: int = 0
     started_s: float = 0.0
+
+    @property
+    def limit_factor(self) -> int:
+        """The multiple of the time limits that applies to this run."""
+        return 1 if self.mutation else BASELINE_FACTOR
 
 
 class RunResult(msgspec.Struct):
@@ -107,8 +117,12 @@ def main() -> None:
         b for b in MUTATIONS if not args.words or any(w in b.name + b.file for w in args.words)
     ]
     _check_catalogue()
+    if not mutations:
+        print("No mutation matches.")
+        return
     for name in PRELOADED:
         importlib.import_module(name)
+    gc.freeze()  # or the collector of each fork would visit, and thus copy, all of these pages
     started_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="mutation-") as directory:
         slots = _make_slots(Path(directory), os.cpu_count() or 1)
@@ -247,7 +261,9 @@ def _start(mutation: Mutation | None, tests: tuple[str, ...], slot: Path) -> Run
 
 def _child(run: Run) -> None:
     """Run the tests in the run's slot and write their outcomes to a file."""
-    os.setsid()
+    os.setpgid(0, 0)  # not a new session, in which the scheduler may ignore `nice`
+    cpu_s_max = RUN_CPU_S_MAX * run.limit_factor
+    resource.setrlimit(resource.RLIMIT_CPU, (cpu_s_max, cpu_s_max))  # ends with SIGKILL
     os.chdir(run.slot)
     output_fd = os.open("output.txt", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
     os.dup2(output_fd, 1)
@@ -268,18 +284,16 @@ def _child(run: Run) -> None:
 def _poll(run: Run) -> RunResult | None:
     """Return the result of a run, or None if it is still running. Kill it at its time limit."""
     seconds = time.monotonic() - run.started_s
-    pid, _ = os.waitpid(run.pid, os.WNOHANG)
-    if pid:
-        result_file = run.slot / "result.json"
-        by_test = json.loads(result_file.read_text()) if result_file.exists() else {}
-        if not by_test:
-            print((run.slot / "output.txt").read_text()[-2000:])
-    elif seconds > (RUN_S_MAX if run.mutation else BASELINE_S_MAX):
+    if seconds > RUN_S_MAX * run.limit_factor:
         os.killpg(run.pid, signal.SIGKILL)
-        os.waitpid(run.pid, 0)
-        by_test = dict.fromkeys(run.tests, HANG)
-    else:
+    pid, status = os.waitpid(run.pid, os.WNOHANG)
+    if not pid:
         return None
+    result_file = run.slot / "result.json"
+    if os.waitstatus_to_exitcode(status) == -signal.SIGKILL:
+        by_test = dict.fromkeys(run.tests, HANG)
+    elif not (by_test := json.loads(result_file.read_text()) if result_file.exists() else {}):
+        print((run.slot / "output.txt").read_text()[-2000:])
     if run.mutated_file is not None:
         run.mutated_file.write_text(run.original_text)
     return RunResult(by_test, seconds)

@@ -37,13 +37,16 @@ def apply_mutation(mutation: Mutation, database: Path) -> Path:
     return path
 
 
-def copy_database(checkout: Path, into: Path) -> Path:
-    """Copy the database sources and return the directory to put on PYTHONPATH."""
+def copy_database(checkout: Path, into: Path, *, with_bytecode: bool = False) -> Path:
+    """Copy the database sources and return the directory to put on PYTHONPATH.
+
+    Copied bytecode stays valid until its source changes, because modification times are kept.
+    """
     copy = into / "database"
     for package in ("faunadb", "faunadb_sim", "fauna_client"):
         shutil.copytree(
             checkout / "database" / package,
             copy / package,
-            ignore=shutil.ignore_patterns("__pycache__"),
+            ignore=None if with_bytecode else shutil.ignore_patterns("__pycache__"),
         )
     return copy

@@ -20,7 +20,7 @@ MUTATIONS = tuple(mutation for mutation in ALL if mutation.violations)
 
 def make_mutant(mutation: Mutation, into: Path) -> Path:
     """Copy the database sources, apply `mutation`, and return the directory for PYTHONPATH."""
-    copy = copy_database(CHECKOUT, into)
+    copy = copy_database(CHECKOUT, into, with_bytecode=True)
     apply_mutation(mutation, copy)
     return copy
 
