@@ -26,18 +26,31 @@ __all__ = [
 ]
 
 SHARED = "shared"
+# The modules of a group run one after the other in one worker. Every other module is its own group.
+GROUPS = {
+    # Only one Helm release at a time can own the CRDs.
+    "test_mission": "helm",
+    "test_chart": "helm",
+}
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start the shared Kubernetes, and then the shared FaunaCluster, as late as possible.
+    """Group the tests for `--dist loadgroup`, and start the shared clusters as late as possible.
 
-    Both run until the session ends, and use CPU time even when they are idle.
+    The shared Kubernetes and the shared FaunaCluster run until the session ends, and use CPU time
+    even when they are idle.
     """
 
     def shared_fixtures(item: pytest.Item) -> list[bool]:
         return [name in getattr(item, "fixturenames", ()) for name in ("kubernetes", "shared")]
 
     items.sort(key=shared_fixtures)
+    for item in items:
+        if item.get_closest_marker("e2e"):
+            _, uses_shared = shared_fixtures(item)
+            group = SHARED if uses_shared else GROUPS.get(item.path.stem, item.path.stem)
+            item.add_marker(pytest.mark.xdist_group(group))
 
 
 @pytest.fixture

@@ -14,7 +14,6 @@ from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database, condition
-from devcluster.paths import REPOSITORY
 from kind_test_helpers.gate import Gate
 from support.e2e.killer import OperatorKiller
 from support.e2e.markers import local_provider_only
@@ -75,8 +74,6 @@ def test_bootstrap_survives_operator_kill_after_every_write(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
     """The cluster gets one identity, and each object is created once."""
-    kubernetes.kubectl("apply", "--server-side", "-f", str(REPOSITORY / "crds"))
-    kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     database = Database(kubernetes, namespace)
     database.create(deploy.manifest(kubernetes))
     killer, kubeconfig = OperatorKiller(), tmp_path / "kubeconfig"

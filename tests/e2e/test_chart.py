@@ -118,7 +118,7 @@ def test_install_guide_commands_succeed(
     try:
         for line in lines:
             command = re.sub(r"\bdatabases\b", namespace, line)
-            # Other tests have applied the CRDs with kubectl.
+            # The fixture has applied the CRDs with kubectl.
             extra_flags = " --take-ownership" if "helm install" in line else ""
             output = run(
                 *("sh", "-ec", command + extra_flags),

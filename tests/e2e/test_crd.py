@@ -16,13 +16,6 @@ pytestmark = pytest.mark.e2e
 
 
 @pytest.fixture(scope="module")
-def crd(kubernetes: Cluster) -> Cluster:
-    kubernetes.kubectl("apply", "--server-side", "-f", str(ROOT / "crds"))
-    kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
-    return kubernetes
-
-
-@pytest.fixture(scope="module")
 def empty_namespace(kubernetes: Cluster) -> Iterator[str]:
     """A namespace that is shared by the tests that create nothing."""
     name = f"rejected-{secrets.token_hex(3)}"
@@ -96,10 +89,10 @@ INVALID_SPECS = [
 
 @pytest.mark.parametrize(("spec", "message"), INVALID_SPECS, ids=lambda value: str(value)[:40])
 def test_invalid_spec_is_rejected_on_create(
-    crd: Cluster, empty_namespace: str, spec: dict[str, Any], message: str
+    kubernetes: Cluster, empty_namespace: str, spec: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(CommandFailed, match=message):
-        crd.kubectl("create", "-n", empty_namespace, "-f", "-", stdin=manifest(**spec))
+        kubernetes.kubectl("create", "-n", empty_namespace, "-f", "-", stdin=manifest(**spec))
 
 
 INVALID_CHANGES = [
@@ -112,45 +105,45 @@ INVALID_CHANGES = [
 
 @pytest.mark.parametrize(("change", "message"), INVALID_CHANGES, ids=lambda value: str(value)[:40])
 def test_invalid_change_is_rejected_on_update(
-    crd: Cluster, namespace: str, change: dict[str, Any], message: str
+    kubernetes: Cluster, namespace: str, change: dict[str, Any], message: str
 ) -> None:
-    crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest())
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest())
     patch = json.dumps({"spec": change})
     with pytest.raises(CommandFailed, match=message):
-        crd.kubectl("patch", "-n", namespace, "fauna", "orders", "--type=merge", "-p", patch)
+        kubernetes.kubectl("patch", "-n", namespace, "fauna", "orders", "--type=merge", "-p", patch)
 
 
-def test_scale_subresource_rejects_two_replicas(crd: Cluster, namespace: str) -> None:
-    crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
+def test_scale_subresource_rejects_two_replicas(kubernetes: Cluster, namespace: str) -> None:
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
     with pytest.raises(CommandFailed, match="replicas must be 1, or 3 to 31"):
-        crd.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=2")
+        kubernetes.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=2")
 
-    crd.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=5")
+    kubernetes.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=5")
 
-    found = json.loads(crd.kubectl("get", "-n", namespace, "fauna", "orders", "-o", "json"))
+    found = json.loads(kubernetes.kubectl("get", "-n", namespace, "fauna", "orders", "-o", "json"))
     assert 5 == found["spec"]["replicas"]
 
 
-def test_cluster_id_and_bootstrapped_are_immutable(crd: Cluster, namespace: str) -> None:
-    crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
-    patch_status(crd, namespace, {"clusterID": "aa", "bootstrapped": True})
+def test_cluster_id_and_bootstrapped_are_immutable(kubernetes: Cluster, namespace: str) -> None:
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
+    patch_status(kubernetes, namespace, {"clusterID": "aa", "bootstrapped": True})
     with pytest.raises(CommandFailed, match="clusterID is immutable"):
-        patch_status(crd, namespace, {"clusterID": "bb"})
+        patch_status(kubernetes, namespace, {"clusterID": "bb"})
     with pytest.raises(CommandFailed, match="bootstrapped cannot change from true to false"):
-        patch_status(crd, namespace, {"bootstrapped": False})
+        patch_status(kubernetes, namespace, {"bootstrapped": False})
 
 
 def test_source_cannot_be_removed_from_a_standby_that_is_being_seeded(
-    crd: Cluster, namespace: str
+    kubernetes: Cluster, namespace: str
 ) -> None:
     standby = {"source": {"storage": STORE, "clusterName": "east/orders"}}
-    crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(standby=standby))
-    patch_status(crd, namespace, {"clusterID": "aa", "bootstrapped": False})
+    kubernetes.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(standby=standby))
+    patch_status(kubernetes, namespace, {"clusterID": "aa", "bootstrapped": False})
     patch = ("patch", "-n", namespace, "fauna", "orders", "--type=merge", "-p")
     with pytest.raises(CommandFailed, match="cannot be added or removed"):
-        crd.kubectl(*patch, '{"spec": {"standby": null}}')
+        kubernetes.kubectl(*patch, '{"spec": {"standby": null}}')
 
-    crd.kubectl(*patch, '{"spec": {"standby": {"source": {"clusterName": "north/orders"}}}}')
+    kubernetes.kubectl(*patch, '{"spec": {"standby": {"source": {"clusterName": "north/orders"}}}}')
 
 
 def patch_status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> None:
@@ -159,6 +152,6 @@ def patch_status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> No
     cluster.kubectl("patch", *where, "--type=merge", "-p", patch)
 
 
-def test_examples_are_accepted(crd: Cluster, namespace: str) -> None:
+def test_examples_are_accepted(kubernetes: Cluster, namespace: str) -> None:
     for example in sorted((ROOT / "examples").glob("*.yaml")):
-        crd.kubectl("create", "-n", namespace, "--dry-run=server", "-f", str(example))
+        kubernetes.kubectl("create", "-n", namespace, "--dry-run=server", "-f", str(example))

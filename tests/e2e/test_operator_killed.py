@@ -18,7 +18,6 @@ from devcluster import deploy
 from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database, member_id
-from devcluster.paths import REPOSITORY
 from kind_test_helpers.faults import Faults
 from kind_test_helpers.gate import Gate
 from support.e2e.backups import BackupEnv, backup_store, storage_spec
@@ -76,8 +75,6 @@ def crashing(
     """A three-member cluster with data and an S3 server."""
     folder = tmp_path_factory.mktemp("killed")
     kubernetes.make_namespace(NAMESPACE)
-    kubernetes.kubectl("apply", "--server-side", "-f", str(REPOSITORY / "crds"))
-    kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     database, killer, kubeconfig = (
         Database(kubernetes, NAMESPACE),
         OperatorKiller(),

@@ -28,7 +28,7 @@ TIMEOUT_S = 1200.0
 def tutorial_script(namespace: str) -> str:
     """Return the commands of the page, adapted to run in `namespace`."""
     script = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
-    # Other tests have already applied the CRDs with kubectl.
+    # The fixture has already applied the CRDs with kubectl.
     script = script.replace("helm install", "helm install --take-ownership")
     return script.replace("fauna-tutorial", namespace)
 

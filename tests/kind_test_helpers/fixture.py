@@ -1,45 +1,66 @@
 """The pytest fixtures that provide a Kubernetes cluster.
 
-`kubernetes` is a six-node cluster that the whole session shares. `namespace` is a new namespace
-with the restricted Pod Security Standard. When a test fails, objects, events and logs are saved in
-`.run/failures/TEST/`. `FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make
-down` removes it.
+`kubernetes` is a six-node cluster that all workers of a session share. The first worker that needs
+it starts it, and the last one removes it. `namespace` is a new namespace with the restricted Pod
+Security Standard. When a test fails, objects, events and logs are saved in `.run/failures/TEST/`.
+`FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make down` removes it.
 """
 
+import fcntl
 import os
 import re
 import secrets
 from collections.abc import Generator, Iterator
+from typing import IO
 
 import pytest
 
+from devcluster import deploy
 from devcluster.cluster import Cluster
 from devcluster.failures import Unavailable
+from devcluster.locks import held
 from devcluster.paths import run_folder
 from devcluster.progress import say
 from devcluster.providers import lifecycle
 
 NODES = 6  # five members and a spare under required anti-affinity
 KEEP = "FAUNA_KEEP_CLUSTER"
+STARTING = "test-cluster"  # the lock under which a process starts, joins or removes the cluster
 
 
 @pytest.fixture(scope="session")
 def kubernetes() -> Iterator[Cluster]:
-    """A real six-node cluster. The test fails, and is not skipped, if none is available."""
-    worker = os.environ.get("PYTEST_XDIST_WORKER", "alone")
-    folder = run_folder() / f"test-{worker}"
-    kept = bool(os.environ.get(KEEP))
-    if not kept:
-        lifecycle.down(folder)
+    """A real six-node cluster with the CRDs. If none is available, the test fails."""
+    folder, kept = run_folder() / "test", bool(os.environ.get(KEEP))
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with folder.with_suffix(".users").open("w") as users:
+        with held(STARTING):
+            is_first = _is_only_user(users)
+            if is_first and not kept:
+                lifecycle.down(folder)
+            fcntl.flock(users, fcntl.LOCK_SH)
+            try:
+                cluster = lifecycle.up(folder, NODES)
+            except Unavailable as reason:
+                pytest.fail(str(reason), pytrace=False)
+            if is_first:
+                deploy.install_crds(cluster)
+        try:
+            yield cluster
+        finally:
+            with held(STARTING):
+                if _is_only_user(users) and not kept:
+                    lifecycle.down(folder)
+                fcntl.flock(users, fcntl.LOCK_UN)
+
+
+def _is_only_user(users: IO[str]) -> bool:
+    """Return whether no other process holds a lock on the file `users`."""
     try:
-        cluster = lifecycle.up(folder, NODES)
-    except Unavailable as reason:
-        pytest.fail(str(reason), pytrace=False)
-    try:
-        yield cluster
-    finally:
-        if not kept:
-            lifecycle.down(folder)
+        fcntl.flock(users, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 @pytest.fixture

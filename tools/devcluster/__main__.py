@@ -60,6 +60,7 @@ def present(cluster: Cluster) -> None:
     _write_kubectl(cluster)
     cluster.make_namespace(deploy.OPERATOR)
     cluster.apply(_restricted("default"))
+    deploy.install_crds(cluster)
     deploy.install_operator(cluster, deploy.OPERATOR, watch=("default",))
     database = deploy.Database(cluster, "default")
     fresh = not deploy.exists(cluster, database.path)

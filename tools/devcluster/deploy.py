@@ -8,17 +8,15 @@ import base64
 import http.client
 import json
 import ssl
-import tempfile
 import time
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
 from devcluster.commands import run, wait_for
 from devcluster.failures import WaitTimeout
-from devcluster.paths import REPOSITORY, run_folder
+from devcluster.paths import REPOSITORY, run_folder, write_private
 from devcluster.progress import stage
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
 from devcluster.tools import ensure
@@ -34,17 +32,25 @@ POLL_SECONDS = 0.25
 SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
 
+def install_crds(cluster: Cluster) -> None:
+    """Apply the CRDs of this checkout, and wait until the API server serves them."""
+    files = ("-f", str(REPOSITORY / "crds"))
+    cluster.kubectl("apply", "--server-side", "--force-conflicts", *files)
+    cluster.kubectl("wait", "--for=condition=Established", *files)
+
+
 def install_operator(
     cluster: Cluster, namespace: str, *, watch: tuple[str, ...] = (), replicas: int = 2
 ) -> None:
-    """Install the CRDs and the operator into a namespace, and wait until it is ready.
+    """Install the operator into a namespace, and wait until it is ready.
 
-    The admission policies are disabled, because tests delete PVCs and namespaces.
+    The CRDs must exist. The admission policies are disabled, because tests delete PVCs and
+    namespaces.
     """
     repository, _, tag = cluster.images["fauna-operator"].rpartition(":")
     settings = [f"image.repository={repository}", f"image.tag={tag}", f"replicas={replicas}"]
     settings += [f"watchNamespaces[{at}]={name}" for at, name in enumerate(watch)]
-    settings += ["admissionPolicies.enabled=false"]
+    settings += ["admissionPolicies.enabled=false", "crds.install=false"]
     rendered = run(
         ensure(HELM),
         *("template", OPERATOR, str(REPOSITORY / "charts" / OPERATOR), "--namespace", namespace),
@@ -52,7 +58,6 @@ def install_operator(
         *(word for each in settings for word in ("--set", each)),
     )
     cluster.kubectl(*SERVER_SIDE, stdin=rendered)
-    cluster.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     with stage(f"starting the operator in namespace {namespace}"):
         where = ("-n", namespace, f"deployment/{OPERATOR}")
         cluster.kubectl("rollout", "status", *where, "--timeout=120s", seconds_max=130)
@@ -151,12 +156,10 @@ class Database:
             ),
             seconds_max=REACHED_SECONDS_MAX,
         )
-        folder = run_folder() / CA_FOLDER
-        folder.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile("w", dir=folder, delete=False) as file:
-            file.write(published["data"]["ca.crt"])
-        # The file is replaced atomically, because a client in another thread may be loading it.
-        return str(Path(file.name).replace(folder / f"{self.namespace}.{self.name}.crt"))
+        path = run_folder() / CA_FOLDER / f"{self.namespace}.{self.name}.crt"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write_private(path, published["data"]["ca.crt"])
+        return str(path)
 
     def await_url(self, host: str, port: int) -> str:
         """Wait until a member responds at an address, and return the URL for clients."""

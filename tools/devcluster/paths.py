@@ -7,6 +7,7 @@ interrupted run left behind.
 """
 
 import os
+import tempfile
 from pathlib import Path
 
 PACKAGE = Path(__file__).parent
@@ -22,3 +23,13 @@ def cache() -> Path:
 def run_folder() -> Path:
     """Return the folder with the kubeconfig, ledger and logs of each running cluster."""
     return Path(os.environ.get("FAUNA_RUN") or REPOSITORY / ".run")
+
+
+def write_private(path: Path, text: str) -> None:
+    """Replace a file atomically with one that only its owner can read.
+
+    Another thread or process that reads the file meanwhile sees the old or the new text.
+    """
+    with tempfile.NamedTemporaryFile("w", dir=path.parent, delete=False) as file:
+        file.write(text)
+    Path(file.name).replace(path)

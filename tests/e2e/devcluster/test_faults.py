@@ -15,7 +15,7 @@ from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
 from support.e2e.markers import local_provider_only
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 PORT = 7500
 HANG_SECONDS = 120.0
@@ -130,7 +130,6 @@ def test_stopped_process_does_not_respond_until_resumed(pair: Pair) -> None:
     assert before == pair.restarts("a")
 
 
-@pytest.mark.extended
 def test_frozen_node_does_not_respond_until_thawed(pair: Pair) -> None:
     with Faults.of(pair.cluster).frozen(pair.node("a")):
         assert pair.round_trip_s("b", "a") is None
@@ -145,7 +144,6 @@ def test_disconnected_node_is_unreachable(pair: Pair) -> None:
     pair.wait_until_reachable("b", "a")
 
 
-@pytest.mark.extended
 def test_partitioned_nodes_still_reach_the_api_server(pair: Pair) -> None:
     with Faults.of(pair.cluster).parted(pair.node("a"), pair.node("b")):
         assert (None, None) == (pair.round_trip_s("a", "b"), pair.round_trip_s("b", "a"))
@@ -154,7 +152,6 @@ def test_partitioned_nodes_still_reach_the_api_server(pair: Pair) -> None:
     pair.wait_until_reachable("a", "b")
 
 
-@pytest.mark.extended
 def test_node_that_drops_incoming_packets_can_still_send(pair: Pair) -> None:
     send = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(*eval(sys.argv[1]))"
     datagram = (b"one way", (pair.pod("b")["status"]["podIP"], PORT))
@@ -166,7 +163,6 @@ def test_node_that_drops_incoming_packets_can_still_send(pair: Pair) -> None:
     assert "b'one way'\n" == pair.python("b", "print(open('/data/heard', 'rb').read())")
 
 
-@pytest.mark.extended
 def test_node_that_drops_outgoing_packets_does_not_respond(pair: Pair) -> None:
     with Faults.of(pair.cluster).mute(pair.node("a")):
         assert pair.round_trip_s("b", "a") is None
@@ -174,7 +170,6 @@ def test_node_that_drops_outgoing_packets_does_not_respond(pair: Pair) -> None:
     pair.wait_until_reachable("b", "a")
 
 
-@pytest.mark.extended
 def test_total_packet_loss_blocks_tcp_and_partial_loss_does_not(pair: Pair) -> None:
     with Faults.of(pair.cluster).lossy(pair.node("a"), 1.0):
         assert pair.round_trip_s("b", "a") is None
@@ -182,7 +177,6 @@ def test_total_packet_loss_blocks_tcp_and_partial_loss_does_not(pair: Pair) -> N
         pair.wait_until_reachable("b", "a")
 
 
-@pytest.mark.extended
 def test_bandwidth_limit_slows_a_transfer(pair: Pair) -> None:
     """A megabyte takes at least four times as long at 4 Mbit/s as without a limit."""
     receive = """

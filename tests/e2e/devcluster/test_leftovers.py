@@ -18,7 +18,7 @@ from devcluster.providers.local.cluster import LocalCluster
 from devcluster.providers.local.ledger import Ledger
 from support.e2e.markers import local_provider_only
 
-pytestmark = [pytest.mark.e2e, local_provider_only]
+pytestmark = [pytest.mark.e2e, pytest.mark.alone, local_provider_only]
 
 HANG_SECONDS = 180.0
 STARTER = (
@@ -46,7 +46,7 @@ def test_down_restores_the_state_of_the_machine(folder: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "seconds", [0.3, 3.0, *(pytest.param(each, marks=pytest.mark.extended) for each in (1.5, 5.0))]
+    "seconds", [3.0, *(pytest.param(each, marks=pytest.mark.extended) for each in (0.3, 1.5, 5.0))]
 )
 def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None:
     before = traces()
@@ -64,6 +64,7 @@ def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None
     assert_same(before)
 
 
+@pytest.mark.extended
 def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
     """An orphaned command would write into the folder that is being removed, or hang."""
     before = traces()
@@ -109,6 +110,7 @@ def test_down_is_idempotent(folder: Path) -> None:
     assert_same(before)
 
 
+@pytest.mark.extended
 def test_up_reuses_a_running_cluster_and_replaces_a_broken_one(folder: Path) -> None:
     first = local.up(folder, 1)
     again = local.up(folder, 1)

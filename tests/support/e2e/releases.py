@@ -2,7 +2,7 @@
 
 Releases are managed with the helm executable, as a user would manage them.
 
-Note: other tests apply the CRDs with kubectl, so a release is installed with --take-ownership.
+Note: the fixture applies the CRDs with kubectl, so a release is installed with --take-ownership.
 """
 
 import contextlib

@@ -8,6 +8,7 @@ from devcluster.cluster import Cluster, Machines
 from devcluster.commands import run
 from devcluster.failures import Unavailable
 from devcluster.images import TARGETS, ensure_images
+from devcluster.paths import write_private
 from devcluster.providers.kind import cluster as kind
 from devcluster.providers.kind import images as kind_images
 from devcluster.providers.local import cluster as local
@@ -60,8 +61,7 @@ def started_here(folder: Path, nodes: int) -> Cluster:
     images = ensure_images()
     running = local.up(folder, nodes, [image.archive for image in images])
     kubeconfig = folder / "kubeconfig"
-    kubeconfig.touch(mode=0o600)
-    kubeconfig.write_text(running.kubeconfig.read_text())
+    write_private(kubeconfig, running.kubeconfig.read_text())
 
     def control_daemon(daemon: str, wanted: bool) -> None:
         if wanted:
@@ -96,9 +96,8 @@ def named(folder: Path) -> Cluster:
     kubectl = ensure(KUBECTL)
     folder.mkdir(parents=True, exist_ok=True)
     kubeconfig = folder / "kubeconfig"
-    kubeconfig.touch(mode=0o600)
     view = ("config", "view", "--raw", "--flatten", "--minify", "-o", "json")
-    kubeconfig.write_text(run(kubectl, f"--kubeconfig={os.environ[NAMED]}", *view))
+    write_private(kubeconfig, run(kubectl, f"--kubeconfig={os.environ[NAMED]}", *view))
     api = Api.from_file(kubeconfig)
     nodes = api.items("/api/v1/nodes")
     return Cluster(

@@ -17,6 +17,7 @@ from devcluster.api import Api, Json
 from devcluster.cluster import Cluster, Machines, is_ready
 from devcluster.commands import run, wait_for
 from devcluster.failures import Unavailable
+from devcluster.paths import write_private
 from devcluster.progress import say, stage
 from devcluster.providers.kind import images as docker_images
 from devcluster.providers.kind.nodes import KindControl, KindNode
@@ -66,7 +67,7 @@ def up(folder: Path, nodes: int) -> Cluster:
         create(kind, folder, wanted)
     kubeconfig = folder / "kubeconfig"
     view = ("config", "view", "--raw", "-o", "json")
-    kubeconfig.write_text(run(kubectl, f"--kubeconfig={kubeconfig}", *view))
+    write_private(kubeconfig, run(kubectl, f"--kubeconfig={kubeconfig}", *view))
     control = KindControl(KindNode(f"{name}-{CONTROL}", images[0].reference))
     wait_for("the API server", control.answers, seconds_max=ANSWERS_SECONDS_MAX)
     with stage("loading the images into the nodes"):
