@@ -8,14 +8,15 @@ SEEDS ?= 40
 INPUTS ?= 100000
 SECONDS_EACH ?= 60
 NAME ?= compare
+BASE ?= HEAD
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run down venv dev lock requirements tools test-fast test test-extended check unit process e2e \
-	images sbom manifest chart docs references sim mutation fuzz fuzz-guided bench
+.PHONY: help run down venv dev lock requirements tools test-fast test test-changed test-extended \
+	test-extended-status check unit process e2e images sbom manifest chart docs references sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
-	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
 
 run: requirements dev ## start a local Kubernetes cluster with the operator, a FaunaCluster and sample data
 	@$(BIN)/python -m devcluster up
@@ -70,8 +71,14 @@ test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
 test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end tests
 	@$(PYTHON) tools/run_tests.py test
 
-test-extended: ## exhaustive variants; PARTS="unit process e2e-devcluster e2e-operator e2e-data e2e-platform" selects
-	@$(PYTHON) tools/run_tests.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
+test-changed: dev ## lint, types and the tests near the files that differ from BASE=HEAD
+	@$(PYTHON) tools/run_tests.py changed '$(BASE)'
+
+test-extended: ## exhaustive variants that have not passed on this commit; PARTS="unit e2e-*" selects
+	@set -f; $(PYTHON) tools/run_tests.py extended $(PARTS)
+
+test-extended-status: ## list the parts of test-extended, and the commit on which each last passed
+	@$(PYTHON) tools/run_tests.py extended-status
 
 docs: dev ## build the manual into site/ and check its links
 	@$(PYTHON) tools/run_tests.py docs
@@ -88,8 +95,8 @@ unit: dev ## one stage: unit tests
 process: dev ## two stages: members as real processes
 	@$(PYTHON) tools/run_tests.py process process-alone
 
-e2e: tools dev ## one stage: end-to-end tests on a real Kubernetes cluster
-	@$(PYTHON) tools/run_tests.py e2e
+e2e: tools dev ## two stages: end-to-end tests on a real Kubernetes cluster
+	@$(PYTHON) tools/run_tests.py e2e e2e-alone
 
 sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints one run
 	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \

@@ -1,13 +1,18 @@
 """The execution of test stages, with a log for each stage and a summary at the end.
 
+A stage starts as soon as the stages that it waits for have ended, so several can run at once. Their
+output is still shown in the order of the stages, and the first unfinished stage is shown live.
+
 Every stage that can run does run, even after an earlier one has failed. The summary names each
 stage that did not run and each reason for a skipped test. A strict run counts both as failures.
 
 This module uses only the standard library, because it runs before the virtual environment exists.
 """
 
+import contextlib
 import os
 import shlex
+import signal
 import subprocess
 import sys
 import time
@@ -16,10 +21,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.pool import AsyncResult, ThreadPool
 from pathlib import Path
+from typing import BinaryIO
 from xml.etree import ElementTree as ET
 
 ROOT = Path(__file__).parent.parent
 REPORT = "{report}"  # In a command, this stands for the path of the stage's JUnit report.
+CLEANUP_S_MAX = 120.0  # between the interruption of a command and its forced end
 
 Command = Sequence[str]
 
@@ -31,12 +38,14 @@ class Stage:
     commands: Sequence[Command]
     # Returns a phrase for what the machine lacks, or "" if the stage can run.
     missing: Callable[[], str] = lambda: ""
-    # A background stage runs beside the stages that follow it. Its output is shown afterwards.
-    in_background: bool = False
-    # An exclusive stage starts only when all background stages have ended.
-    is_exclusive: bool = False
+    # The earlier stages that must have ended, if they are part of the run. None means all of them.
+    after: Sequence[str] | None = None
     # Whether a strict run accepts skipped tests, because the user has asked for fewer tests.
     may_skip: bool = False
+    # A command that runs for longer is interrupted, as if by Ctrl-C, and fails.
+    command_s_max: float | None = None
+    # Called with the duration in seconds if the stage has passed without skipping a test.
+    on_success: Callable[[float], None] = lambda _: None
 
 
 @dataclass(frozen=True)
@@ -53,73 +62,78 @@ def run_stages(stages: Mapping[str, Stage], logs: Path, *, strict: bool = False)
     """Run the stages and print a summary. Return True if none has failed."""
     logs.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
-    outcomes: dict[str, Outcome] = {}
-    background: dict[str, AsyncResult[Outcome]] = {}
-
-    def finish_background() -> None:
-        while background:
-            name, result = background.popitem()
-            print(f"== {name}: waiting for the background stage to end", flush=True)
-            outcomes[name] = result.get()
-            print((logs / f"{name}.log").read_text(errors="replace"), end="", flush=True)
-
+    results: dict[str, AsyncResult[Outcome]] = {}
     with ThreadPool(len(stages)) as pool:  # Its threads do not delay the exit after Ctrl-C.
         for name, stage in stages.items():
             log = logs / f"{name}.log"
             log.write_bytes(b"")
-            if missing := stage.missing():
-                print(f"== {name}: not run, because it needs {missing}", flush=True)
-                outcomes[name] = Outcome(passed=not strict, missing=missing)
-            elif stage.in_background:
-                print(f"== {name}: started in the background", flush=True)
-                background[name] = pool.apply_async(_run_stage, (stage, log, strict))
-            else:
-                if stage.is_exclusive:
-                    finish_background()
-                outcomes[name] = _run_stage(stage, log, strict)
-        finish_background()
-    _print_summary({name: outcomes[name] for name in stages}, logs, time.monotonic() - began)
+            awaited = [
+                results[each] for each in results if stage.after is None or each in stage.after
+            ]
+            results[name] = pool.apply_async(_run_stage, (stage, awaited, log, strict))
+        for name, result in results.items():
+            _follow(logs / f"{name}.log", result)
+    outcomes = {name: result.get() for name, result in results.items()}
+    _print_summary(outcomes, logs, time.monotonic() - began)
     return all(outcome.passed for outcome in outcomes.values())
 
 
-def _run_stage(stage: Stage, log: Path, strict: bool) -> Outcome:
+def _follow(log: Path, result: "AsyncResult[Outcome]") -> None:
+    """Copy a stage's log to the standard output until the stage has ended."""
+    with log.open("rb") as reader:
+        while True:
+            has_ended = result.ready()
+            sys.stdout.buffer.write(reader.read())
+            sys.stdout.flush()
+            if has_ended:
+                return
+            result.wait(0.1)
+
+
+def _run_stage(
+    stage: Stage, awaited: Sequence["AsyncResult[Outcome]"], log: Path, strict: bool
+) -> Outcome:
+    for result in awaited:
+        result.wait()
     began, report, results = time.monotonic(), log.with_suffix(".xml"), []
     report.unlink(missing_ok=True)
+    # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
+    with log.open("ab", buffering=0) as output:
+        if missing := stage.missing():
+            output.write(f"== {log.stem}: not run, because it needs {missing}\n".encode())
+            return Outcome(passed=not strict, missing=missing)
+        for command in stage.commands:
+            output.write(f"== {log.stem}: {shlex.join(command)[:100]}\n".encode())
+            words = [word.replace(REPORT, str(report)) for word in command]
+            results.append(_run_command(words, output, stage.command_s_max))
+    seconds, skipped = time.monotonic() - began, _skipped_tests(report)
+    if all(results) and not skipped:
+        stage.on_success(seconds)
+    is_complete = not skipped or not strict or stage.may_skip
+    return Outcome(all(results) and is_complete, seconds, skipped=skipped)
+
+
+def _run_command(command: Command, output: BinaryIO, seconds_max: float | None) -> bool:
+    """Run a command and append its output to `output`. Return True on success."""
     environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or a member compiles itself at each start
-    for command in stage.commands:
-        if not stage.in_background:
-            print(f"== {log.stem}: {shlex.join(command)[:100]}", flush=True)
-        words = [word.replace(REPORT, str(report)) for word in command]
-        results.append(_run_command(words, environment, log, echo=not stage.in_background))
-    skipped = _skipped_tests(report)
-    is_complete = not skipped or not strict or stage.may_skip
-    return Outcome(all(results) and is_complete, time.monotonic() - began, skipped=skipped)
-
-
-def _run_command(
-    command: Command, environment: Mapping[str, str], log: Path, *, echo: bool
-) -> bool:
-    """Run a command and append its output to `log`. Return True on success."""
-    # The output goes to a file, not a pipe: a daemon that a test leaves would hold a pipe open.
-    with log.open("ab") as output, log.open("rb") as reader:
-        reader.seek(0, os.SEEK_END)
+    try:
+        process = subprocess.Popen(
+            command, cwd=ROOT, env=environment, stdout=output, stderr=subprocess.STDOUT
+        )
+    except FileNotFoundError:
+        output.write(f"{command[0]} does not exist; run `make dev` first\n".encode())
+        return False
+    with process:
         try:
-            process = subprocess.Popen(
-                command, cwd=ROOT, env=environment, stdout=output, stderr=subprocess.STDOUT
-            )
-        except FileNotFoundError:
-            print(f"{command[0]} does not exist; run `make dev` first", flush=True)
-            return False
-        with process:
-            while True:
-                status = process.poll()
-                if echo:
-                    sys.stdout.buffer.write(reader.read())
-                    sys.stdout.flush()
-                if status is not None:
-                    return status == 0
-                time.sleep(0.1)
+            return process.wait(seconds_max) == 0
+        except subprocess.TimeoutExpired:
+            process.send_signal(signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(CLEANUP_S_MAX)
+        process.kill()
+    output.write(f"\nThe command was interrupted at its limit of {seconds_max:.0f} s.\n".encode())
+    return False
 
 
 def _skipped_tests(report: Path) -> Counter[str]:

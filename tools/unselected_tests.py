@@ -8,19 +8,29 @@ from pathlib import Path
 
 import pytest
 
-from run_tests import SELECTIONS, STAGES, SUITES
+from extended_suite import Record
+from run_tests import PARTS, SELECTIONS, Selection, extended_parts, named_stages
 from stage_runner import ROOT
 
 
-def is_selected(path: Path, markers: set[str]) -> bool:
-    """Return whether either suite runs a test, given its file (relative to ROOT) and markers."""
-    stages = [*SUITES["test"], *SUITES["test-extended"]]
-    commands = [tuple(command) for stage in stages for command in STAGES[stage].commands]
-    return any(
-        selection.includes(path, markers)
-        and any(command[-len(selection.arguments) :] == selection.arguments for command in commands)
-        for selection in SELECTIONS.values()
-    )
+def selections_in_use() -> list[Selection]:
+    """Return the selections that a command of either suite runs."""
+    parts = extended_parts(Record(ROOT, ""))
+    stages = [*named_stages(["test"]).values(), *(parts[name] for name in PARTS)]
+    return [
+        selection
+        for selection in (*SELECTIONS.values(), *PARTS.values())
+        if any(
+            tuple(command[-len(selection.arguments) :]) == selection.arguments
+            for stage in stages
+            for command in stage.commands
+        )
+    ]
+
+
+def is_selected(path: Path, markers: set[str], selections: list[Selection]) -> bool:
+    """Return whether a test is selected, given its file (relative to ROOT) and its markers."""
+    return any(selection.includes(path, markers) for selection in selections)
 
 
 class Collector:
@@ -40,13 +50,16 @@ def main() -> int:
     if pytest.main(arguments, plugins=[collector]) != pytest.ExitCode.OK:
         print("pytest could not collect the tests; run `pytest --collect-only` to see why")
         return 1
+    selections = selections_in_use()
     unselected = [
         item.nodeid
         for item in collector.items
-        if not is_selected(item.path.relative_to(ROOT), {mark.name for mark in item.iter_markers()})
+        if not is_selected(
+            item.path.relative_to(ROOT), {mark.name for mark in item.iter_markers()}, selections
+        )
     ]
     for name in unselected:
-        print(f"{name} is in no suite: correct its markers or add its path to tools/run_tests.py")
+        print(f"{name} is in no suite: correct its markers or its folder")
     print(f"{len(collector.items)} tests, {len(unselected)} in neither suite")
     return 1 if unselected else 0
 

@@ -1,4 +1,4 @@
-# The extended suite, one job for each part. It uses the local provider, which needs root and
+# The extended suite, divided among six jobs. It uses the local provider, which needs root and
 # Debian 12 packages. Hosted runners run Ubuntu, so each job runs in a privileged Debian container.
 name: Extended tests
 
@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [unit, process, e2e-devcluster, e2e-operator, e2e-data, e2e-platform]
+        parts: ["coverage unit", "process-*", "e2e-[a-c]*", "e2e-[d-o]*", "e2e-[p-r]*", "e2e-[s-z]*"]
     container:
       image: debian:12
       # --privileged: the tests create namespaces, mounts and firewall rules.
@@ -49,16 +49,16 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
         with:
-          cache-name: debian-12-${{ matrix.part }}
+          cache-name: debian-12-${{ strategy.job-index }}
       - name: Raise the inotify limits for the cluster's nodes
         run: sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=1048576
-      - run: make test-extended PARTS=${{ matrix.part }}
+      - run: make test-extended PARTS='${{ matrix.parts }}'
         timeout-minutes: 225 # less than the job's limit, so that logs are uploaded after a hang
       - name: Upload logs and failure reports
         if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: extended-${{ matrix.part }}-attempt-${{ github.run_attempt }}
+          name: extended-${{ strategy.job-index }}-attempt-${{ github.run_attempt }}
           path: |
             .run/failures
             .run/logs

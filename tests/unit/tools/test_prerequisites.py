@@ -12,7 +12,7 @@ import run_tests
 from devcluster import debian, requirements, select_provider
 from devcluster.select_provider import CHOSEN, NAMED
 
-CLUSTER_STAGES = {"tools", "images", "e2e"}
+CLUSTER_STAGES = {"tools", "images", "e2e", "e2e-alone"}
 
 
 @pytest.fixture

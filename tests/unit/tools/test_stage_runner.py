@@ -48,8 +48,8 @@ def test_failed_stage_does_not_hide_later_stages(
     assert "FAILED" in first
     assert second.endswith("passed")
     assert total.endswith("FAILED: first")
-    assert "still ran\n" == (tmp_path / "first.log").read_text()
-    assert "also ran\n" == (tmp_path / "second.log").read_text()
+    assert (tmp_path / "first.log").read_text().endswith("\nstill ran\n")
+    assert "== second: echo 'also ran'\nalso ran\n" == (tmp_path / "second.log").read_text()
 
 
 def test_run_succeeds_when_every_command_succeeds(tmp_path: Path) -> None:
@@ -102,24 +102,59 @@ def test_report_of_an_earlier_run_is_ignored(skipping: Stage, tmp_path: Path) ->
     assert run_stages({"only": Stage([("true",)])}, tmp_path, strict=True)
 
 
-def test_background_stage_runs_beside_the_next_and_ends_before_an_exclusive_one(
-    tmp_path: Path,
-) -> None:
+def test_stage_waits_for_the_stages_that_it_names_and_by_default_for_all(tmp_path: Path) -> None:
     started, ended = tmp_path / "started", tmp_path / "ended"
     script = f"until test -e {started}; do sleep 0.05; done; sleep 0.5; touch {ended}"
     plan = {
-        "background": Stage([("timeout", "120", "sh", "-c", script)], in_background=True),
-        "next": Stage([("touch", str(started))]),
-        "exclusive": Stage([("test", "-e", str(ended))], is_exclusive=True),
+        "slow": Stage([("timeout", "120", "sh", "-c", script)]),
+        "beside": Stage([("touch", str(started))], after=["absent"]),
+        "after-slow": Stage([("test", "-e", str(ended))], after=["slow"]),
+        "after-all": Stage([("test", "-e", str(ended))]),
     }
 
     assert run_stages(plan, tmp_path)
 
 
-def test_failed_background_stage_fails_the_run_and_shows_its_output(
+def test_output_of_concurrent_stages_is_shown_in_their_order(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    stage = Stage([("sh", "-c", "echo $((6 * 7)) errors; false")], in_background=True)
+    script = f"until test -e {tmp_path}/done; do sleep 0.05; done; echo $((6 * 7)) errors; false"
+    plan = {
+        "first": Stage([("timeout", "120", "sh", "-c", script)]),
+        "second": Stage([("sh", "-c", f"echo $((3 * 3)) passed; touch {tmp_path}/done")], after=[]),
+    }
+
+    assert not run_stages(plan, tmp_path)
+    output = capfd.readouterr().out
+    assert output.index("42 errors") < output.index("9 passed")
+
+
+def test_command_is_interrupted_at_its_limit_and_can_clean_up(tmp_path: Path) -> None:
+    script = f"trap 'touch {tmp_path}/cleaned; exit 0' INT; while true; do sleep 0.1; done"
+    stage = Stage([("env", "--default-signal=INT", "sh", "-c", script)], command_s_max=2)
 
     assert not run_stages({"only": stage}, tmp_path)
-    assert "42 errors" in capfd.readouterr().out
+    assert (tmp_path / "cleaned").exists()
+    assert "interrupted at its limit of 2 s" in (tmp_path / "only.log").read_text()
+
+
+def test_success_is_reported_only_for_a_stage_that_ran_and_passed_completely(
+    skipping: Stage, tmp_path: Path
+) -> None:
+    succeeded: list[str] = []
+    plan = {
+        "passing": Stage([("true",)]),
+        "failing": Stage([("false",), ("true",)]),
+        "not-run": Stage([("true",)], lambda: "root"),
+        "skipping": skipping,
+    }
+
+    run_stages(
+        {
+            name: replace(stage, on_success=lambda _, name=name: succeeded.append(name))
+            for name, stage in plan.items()
+        },
+        tmp_path,
+    )
+
+    assert ["passing"] == succeeded

@@ -1,0 +1,112 @@
+"""Tests of the parts of the extended suite, of their record, and of resuming a part."""
+
+import fnmatch
+import subprocess
+import sys
+from pathlib import Path
+
+import yaml
+
+import run_tests
+from extended_suite import Record, find_parts, git, revision
+from stage_runner import ROOT
+
+TESTS = """
+import pathlib, pytest
+
+def run(name):
+    with open("ran", "a") as file:
+        print(name, file=file)
+    return pathlib.Path("repaired").exists()
+
+@pytest.fixture
+def bad_teardown():
+    yield
+    assert pathlib.Path("repaired").exists()
+
+def test_passes(): run("passes")
+def test_fails(): assert run("fails")
+def test_teardown(bad_teardown): run("teardown")
+def test_skips(): run("skips") or pytest.skip()
+def test_interrupted():
+    if not run("interrupted"):
+        raise KeyboardInterrupt
+def test_later(): run("later")
+"""
+
+
+def test_resumed_run_repeats_every_test_that_has_not_passed(tmp_path: Path) -> None:
+    (tmp_path / "test_sample.py").write_text(TESTS)
+
+    def run() -> tuple[int, list[str]]:
+        (tmp_path / "ran").write_text("")
+        options = ("--disable-plugin-autoload", "-p", "resume_tests", "--passed-tests=record/part")
+        command = (sys.executable, "-m", "pytest", *options, "test_sample.py")
+        environment = {"PYTHONPATH": str(ROOT / "tools")}
+        status = subprocess.run(command, cwd=tmp_path, env=environment, check=False).returncode
+        return status, (tmp_path / "ran").read_text().split()
+
+    assert (2, ["passes", "fails", "teardown", "skips", "interrupted"]) == run()
+    (tmp_path / "repaired").touch()
+    assert (0, ["fails", "teardown", "skips", "interrupted", "later"]) == run()
+    assert (0, []) == run()
+
+
+def test_parts_are_found_in_the_source(tmp_path: Path) -> None:
+    for name, text in {
+        "e2e/test_root_secret.py": "@pytest.mark.extended",
+        "e2e/test_mission.py": "",
+        "e2e/devcluster/test_faults.py": "pytestmark = pytest.mark.extended",
+        "integration/disk/test_full.py": "@pytest.mark.extended",
+    }.items():
+        (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "tests" / name).write_text(text)
+
+    assert {
+        "unit": "tests/unit",
+        "process-disk": "tests/integration/disk",
+        "e2e-devcluster-faults": "tests/e2e/devcluster/test_faults.py",
+        "e2e-root-secret": "tests/e2e/test_root_secret.py",
+    } == find_parts(tmp_path)
+
+
+def test_part_runs_again_only_on_another_revision(tmp_path: Path) -> None:
+    first, second = Record(tmp_path, "first"), Record(tmp_path, "second")
+
+    run_tests.extended_stages(["unit"], first)["extended-unit"].on_success(12)
+
+    assert {} == run_tests.extended_stages(["unit"], first)
+    assert "extended-unit" not in run_tests.extended_stages([], first)
+    assert "extended-coverage" in run_tests.extended_stages([], first)
+    assert "extended-unit" in run_tests.extended_stages(["unit"], second)
+    assert "passed in 12 s\n1 of 1 parts have passed on first." in first.report(["unit"])
+    assert "to do; last passed on first\n0 of 1 parts" in second.report(["unit"])
+
+
+def test_every_uncommitted_change_is_another_revision(tmp_path: Path) -> None:
+    tracked, new = tmp_path / "tracked", tmp_path / "new"
+    tracked.write_text("1")
+    git("init", root=tmp_path)
+    git("add", ".", root=tmp_path)
+    git("-c", "user.name=a", "-c", "user.email=a@example.com", "commit", "-m", "a", root=tmp_path)
+    clean = revision(tmp_path)
+    seen = {clean}
+
+    for change in (lambda: tracked.write_text("2"), tracked.unlink, new.touch):
+        change()
+        assert revision(tmp_path) not in seen
+        seen.add(revision(tmp_path))
+
+    new.unlink()
+    tracked.write_text("1")
+    assert clean == revision(tmp_path) != ""
+
+
+def test_nightly_workflow_runs_each_part_once() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/test-extended.yml").read_text())
+    patterns = " ".join(workflow["jobs"]["test-extended"]["strategy"]["matrix"]["parts"]).split()
+    parts = run_tests.extended_parts(Record(ROOT, ""))
+
+    assert sorted(parts) == sorted(
+        part for each in patterns for part in fnmatch.filter(parts, each)
+    )

@@ -1,0 +1,112 @@
+"""The parts of `make test-extended`, and the record of which have passed on which revision.
+
+A part is the extended tests of one end-to-end module, of one folder of process tests, or of all
+unit tests. The parts are found in the source, so a new test needs no entry in a list.
+
+The record is the folder `.run/extended/REVISION/`. In it, `PART.tests` lists the tests that have
+passed, and `PART.passed` holds the duration in seconds of the run that completed the part.
+
+This module uses only the standard library, because it runs before the virtual environment exists.
+"""
+
+import hashlib
+import subprocess
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from stage_runner import CLEANUP_S_MAX, ROOT
+
+PART_S_MAX = 45 * 60 - CLEANUP_S_MAX  # A part has ended after 45 minutes, including its cleanup.
+
+
+def find_parts(root: Path = ROOT) -> dict[str, str]:
+    """Return the path of each part's tests, relative to `root`, by the name of the part."""
+
+    def modules(folder: str) -> list[Path]:
+        found = sorted((root / folder).rglob("test_*.py"))
+        return [each.relative_to(root) for each in found if "mark.extended" in each.read_text()]
+
+    parts = {"unit": "tests/unit"}
+    for module in modules("tests/integration"):
+        parts[f"process-{module.parent.name}"] = str(module.parent)
+    for module in modules("tests/e2e"):
+        words = [*module.parent.relative_to("tests").parts, module.stem.removeprefix("test_")]
+        parts["-".join(words).replace("_", "-")] = str(module)
+    return parts
+
+
+def git(*arguments: str, root: Path = ROOT) -> str:
+    """Run git in a checkout and return its output, or "" if it fails."""
+    try:
+        command = ("git", *arguments)
+        return subprocess.check_output(command, cwd=root, text=True, stderr=subprocess.DEVNULL)
+    except (OSError, subprocess.CalledProcessError):
+        return ""
+
+
+def changed_files(base: str, root: Path = ROOT) -> list[str]:
+    """Return the files that differ from the commit `base`, including new and deleted ones."""
+    tracked = git("diff", "--name-only", "--no-renames", "-z", base, "--", root=root)
+    untracked = git("ls-files", "--others", "--exclude-standard", "-z", root=root)
+    return sorted(set((tracked + untracked).split("\0")) - {""})
+
+
+def revision(root: Path = ROOT) -> str:
+    """Return the current commit, with a digest of the uncommitted changes if there are any.
+
+    The result is "" if `root` is not a Git checkout.
+    """
+    commit = git("rev-parse", "--short=12", "HEAD", root=root).strip()
+    changed = changed_files("HEAD", root)
+    if not commit or not changed:
+        return commit
+    digest = hashlib.sha256()
+    for name in changed:
+        content = (root / name).read_bytes() if (root / name).is_file() else None
+        digest.update(repr((name, content)).encode())
+    return f"{commit}+{digest.hexdigest()[:8]}"
+
+
+@dataclass(frozen=True)
+class Record:
+    """The progress of the extended suite on one revision, in a subfolder of `folder`."""
+
+    folder: Path
+    revision: str
+
+    def passed_tests(self, part: str) -> Path:
+        """Return the file in which pytest lists the tests of a part that have passed."""
+        return self.folder / self.revision / f"{part}.tests"
+
+    def has_passed(self, part: str) -> bool:
+        """Return whether every test of a part has passed on this revision."""
+        return self._result(part).exists()
+
+    def mark_passed(self, part: str, seconds: float) -> None:
+        """Record that a part has passed."""
+        self._result(part).parent.mkdir(parents=True, exist_ok=True)
+        self._result(part).write_text(f"{seconds:.0f}")
+
+    def report(self, parts: Iterable[str]) -> str:
+        """Return a table of the parts, with the last revision on which each has passed."""
+        names = list(parts)
+        lines = [f"{part:28} {self._describe(part)}" for part in names]
+        count = sum(map(self.has_passed, names))
+        return "\n".join([*lines, f"{count} of {len(names)} parts have passed on {self.revision}."])
+
+    def _describe(self, part: str) -> str:
+        if self.has_passed(part):
+            return f"passed in {self._result(part).read_text()} s"
+        text = "to do"
+        if self.passed_tests(part).exists():
+            text += (
+                f"; tests passed so far: {len(self.passed_tests(part).read_text().splitlines())}"
+            )
+        if earlier := list(self.folder.glob(f"*/{part}.passed")):
+            latest = max(earlier, key=lambda path: path.stat().st_mtime)
+            text += f"; last passed on {latest.parent.name}"
+        return text
+
+    def _result(self, part: str) -> Path:
+        return self.folder / self.revision / f"{part}.passed"

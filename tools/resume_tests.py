@@ -1,0 +1,48 @@
+"""A pytest plugin that lets an interrupted run continue with the tests that have not passed yet.
+
+`pytest -p resume_tests --passed-tests=FILE` deselects the tests that are listed in FILE, and adds
+each test that passes. A test counts only if its setup and its teardown have succeeded too.
+"""
+
+from pathlib import Path
+
+import pytest
+
+
+class PassedTests:
+    """The hooks that read and extend the list in `path`, which has one test ID on each line."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._not_passed: set[str] = set()
+        self._is_resumed = False
+
+    @pytest.hookimpl(trylast=True)  # after the selection by marker
+    def pytest_collection_modifyitems(
+        self, config: pytest.Config, items: list[pytest.Item]
+    ) -> None:
+        passed = set(self._path.read_text().splitlines()) if self._path.exists() else set()
+        if done := [item for item in items if item.nodeid in passed]:
+            config.hook.pytest_deselected(items=done)
+            items[:] = [item for item in items if item.nodeid not in passed]
+            self._is_resumed = True
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if not report.passed:
+            self._not_passed.add(report.nodeid)
+        elif report.when == "teardown" and report.nodeid not in self._not_passed:
+            self._path.parent.mkdir(parents=True, exist_ok=True)
+            with self._path.open("a") as file:
+                print(report.nodeid, file=file)
+
+    def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
+        if self._is_resumed and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+            session.exitstatus = pytest.ExitCode.OK
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--passed-tests", type=Path, help="the file that lists the passed tests")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(PassedTests(config.getoption("passed_tests")))
