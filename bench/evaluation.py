@@ -28,7 +28,7 @@ sys.path[:0] = [str(TREE / "tests"), str(TREE / "database")]
 from faunadb.disk.lmdb_engine import LmdbEngine  # noqa: E402 - --tree sets the path
 from faunadb.fql.auth.credentials import decode_secret  # noqa: E402
 from faunadb.node.query.metered_reader import MeteredReader  # noqa: E402
-from faunadb.node.requests import Caller, Query  # noqa: E402
+from faunadb.node.requests import Caller, Fql, Query  # noqa: E402
 from support.fql.engine_store import EngineStore  # noqa: E402
 from support.store import StoreHarness  # noqa: E402
 
@@ -139,8 +139,8 @@ def report(store: EngineStore, options: argparse.Namespace) -> None:
 
             def run(bodies: list[bytes] = bodies, caller: Caller = callers[name]) -> None:
                 # Each request has a body of its own, which the program cache recognizes.
-                query = partial(Query, caller=caller, typecheck=not options.no_typecheck)
-                evaluate(store, [query(body + b" ") for body in bodies])
+                fql = partial(Fql, typecheck=not options.no_typecheck)
+                evaluate(store, [Query(fql(body + b" "), caller) for body in bodies])
 
             time_us, calls = cpu_us(run, options.slices), count_calls(run)
             line += f"{time_us:8.1f} ({calls.total() // QUERIES_PER_SLICE:3})"

@@ -15,7 +15,7 @@ import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.requests import Outcome, Query
+from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation
@@ -330,7 +330,9 @@ def make_query(
 ) -> Query:
     """Build a `Query` as the HTTP API does from a request body."""
     body = msgspec.json.encode({"query": text, "arguments": arguments})
-    return Query(body, "simple", timeout_ms=timeout_ms, last_txn_ts=last_txn_ts, request=request)
+    return Query(
+        Fql(body, "simple"), timeout_ms=timeout_ms, last_txn_ts=last_txn_ts, request=request
+    )
 
 
 def _has_written(planned: PlannedOperation, response: QueryResponse) -> bool:

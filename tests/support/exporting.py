@@ -20,7 +20,7 @@ from faunadb.backup.object_store import FolderObjectStore
 from faunadb.cli.connection import ENDPOINT_DEFAULT
 from faunadb.cli.export import writer
 from faunadb.cli.export.source import ExportSource
-from faunadb.node.requests import Query
+from faunadb.node.requests import Export, Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import InProcess
 
@@ -45,7 +45,7 @@ class EngineHttp:
     def _respond(self, path: str, body: bytes) -> Response:
         if path in (START_PATH, PAGE_PATH):
             export = parse_export_request(path, body)
-            query = Query(b"", caller=self._caller, export=export)
+            query = Query(Export(export), caller=self._caller)
             return self._exports.response(export, self.store.respond(query, commit=False))
         return protocol_error(404, "not_found", "Not found")
 

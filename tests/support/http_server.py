@@ -26,6 +26,7 @@ from faunadb.node.requests import (
     Cancel,
     ChangeList,
     FeedRequest,
+    Fql,
     OpenedStream,
     Outcome,
     Query,
@@ -86,11 +87,12 @@ class FakeDatabase:
         return (len(caller.path[0]), -1) if caller.path else ()
 
     def evaluate(self, query: Query) -> Outcome:
-        if query.feed is not None:
-            return self.feed(query.feed)
-        wire_format = Format(query.format)
+        kind = query.kind
+        if isinstance(kind, FeedRequest):
+            return self.feed(kind)
+        wire_format = Format(kind.format) if isinstance(kind, Fql) else Format.TAGGED
         try:
-            program = decode_request(query.body, wire_format)
+            program = decode_request(kind.body, wire_format)
         except InvalidRequest as error:
             return error
         except QueryError as error:

@@ -49,7 +49,7 @@ from faunadb.api.responses import (
 )
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.database_scope import unauthorized
-from faunadb.node.requests import Caller
+from faunadb.node.requests import Bulk, Caller, Import
 from faunadb.node.tenants.tenant import TenantPath
 
 _INTERNAL_ERROR = "The request failed because of an internal error. See the member's log."
@@ -142,8 +142,8 @@ class Routes:
             START_PATH: Endpoint(_POST, export.handle),
             PAGE_PATH: Endpoint(_POST, export.handle),
             "/export/1*": Endpoint(_ANY_METHOD, export.refuse),
-            "/import/1": Endpoint(_POST, self.imports.handle),
-            "/bulk/1": Endpoint(_POST, partial(self.imports.handle, is_bulk=True)),
+            "/import/1": Endpoint(_POST, partial(self.imports.handle, Import)),
+            "/bulk/1": Endpoint(_POST, partial(self.imports.handle, Bulk)),
             "/cluster/1": Endpoint(_GET, cluster.members),
             "/cluster/1/status": Endpoint(_GET, cluster.status),
             "/ping": PublicEndpoint(("GET", "HEAD"), cluster.ping),

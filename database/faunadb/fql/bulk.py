@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from faunadb.errors import Forbidden, InvalidRequest, QueryError
+from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.sets import iterate
 from faunadb.fql.importing.endpoint import NOT_APPLIED
@@ -36,12 +36,12 @@ _RUNS = SystemCollection.BULK_RUN
 def handle_bulk(
     body: bytes, view: View, context: Context, compiler: Compiler, budget: Budget
 ) -> tuple[int, bytes]:
-    """Return the status and the JSON of the progress or error. Raises `OverBudget`."""
+    """Return the status and the JSON of the progress or error. Raises `OverBudget`.
+
+    The caller must be an admin, and `budget` that of a worker.
+    """
     try:
-        if context.role != "admin":
-            raise Forbidden("A bulk change requires an admin secret.")
         rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
-        rt.require_worker()
         request = _parse(body)
         progress = _step(rt, request, budget)
         return NOT_APPLIED if request.dry_run else 200, msgspec.json.encode(progress)

@@ -164,7 +164,7 @@ class Member:
             reply(no_state_error())
             return None
         query = self.callers.with_tenant(query)
-        tenant, body_bytes = query.tenant, len(query.body)
+        tenant, body_bytes = query.tenant, len(query.kind.body)
         if error := self.tenant_admission.admit(tenant, body_bytes, self._clock.monotonic_s()):
             reply(error)
             return None

@@ -1,14 +1,21 @@
 """The internal form of a client request, and the types that carry it through a member.
 
-The body is kept as received, so forwarding does not re-encode it and every member decodes the same
+A `Query` is an envelope around one `Kind`. The envelope holds what admission, routing and retries
+need. The kind holds its own fields and declares how a member must treat it (`RequestKind`), and
+`node/query/handlers.py` has its handler.
+
+A body is kept as received, so forwarding does not re-encode it and every member decodes the same
 bytes. Monotonic clocks are not comparable between members, so a query carries its remaining timeout
 instead of a deadline (safety rule 6 in `docs/internals/safety.md`).
 
-Note: `Query` and its parts are sent between members as arrays. Add new fields only at the end.
+Note: `Query` and its parts are sent between members as arrays, and a kind begins with its tag. Add
+a field only at the end and with a default, and never change or reuse a tag. See "Forwarded
+requests" in `docs/reference/storage-formats.md`.
 """
 
 from collections.abc import Callable
 from enum import Enum, auto
+from typing import ClassVar
 
 import msgspec
 
@@ -24,6 +31,9 @@ from faunadb.store.writes.effects import Effects
 
 ATTEMPTS_DEFAULT = 5
 HOLD_WITHOUT_LEADER_S = 5.0
+DEADLINE_FRACTION = 0.95  # A page ends after this fraction of the request's timeout.
+BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
+BULK_BATCH_S = 0.5  # So does a batch of a bulk change, for which other writes may be waiting.
 CANCELLED = (
     "The query was cancelled because its client disconnected or its root secret was revoked. "
     "Nothing was applied."
@@ -51,7 +61,80 @@ def caller_bytes(caller: Caller) -> int:
     return text_bytes(caller.role, caller.requested_role, *caller.path) + len(payload)
 
 
-class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
+class Access(Enum):
+    """Whether a request writes."""
+
+    READ = auto()  # evaluated by the member that received it
+    WRITE = auto()  # forwarded to the leader
+    UNKNOWN = auto()  # only for `Fql`, where the compiler decides
+
+
+class RequestKind(msgspec.Struct, frozen=True, array_like=True):
+    """The properties that a kind of request declares. Each default is the cautious choice.
+
+    Two properties have no default, so mypy rejects a member of `Kind` that lacks one:
+
+    - `access` is an `Access`.
+    - `denied_action` is the action that the audit log reports for a 403 response, or "" for none.
+    """
+
+    # The message of the 403 response to any role but admin. With None, every authenticated caller
+    # reaches the handler, which must then authorize it.
+    admin_only: ClassVar[str | None] = "This request requires an admin secret."
+    # The actions of the catalog changes that are left out of the audit record.
+    unaudited_changes: ClassVar[tuple[str, ...]] = ()
+    # Whether the response is JSON in which the transaction time is filled in. Only a read may opt
+    # out, and its response may then be binary.
+    has_txn_time: ClassVar[bool] = True
+    # Whether the handler limits the size of its response, so that a worker need not.
+    limits_own_size: ClassVar[bool] = False
+    # Whether a write leaves out the keys that others have written since its snapshot.
+    yields_to_writes: ClassVar[bool] = False
+
+    @property
+    def body(self) -> bytes:
+        """The client's undecoded input, which counts against its tenant's memory.
+
+        A kind that has such input declares a field with this name.
+        """
+        return b""
+
+    @property
+    def hints(self) -> bool:
+        """Whether to include performance hints in the summary."""
+        return False
+
+    @property
+    def needs_worker(self) -> bool:
+        """Whether the handler is too slow for the event loop. If not, it must spend its budget."""
+        return True
+
+    @property
+    def has_backpressure(self) -> bool:
+        """Whether the receiver of the response limits its memory, so that it is never refused."""
+        return False
+
+    def slice_s(self, timeout_s: float) -> float:
+        """Return the time in a worker after which `Budget.is_late` asks the handler to finish."""
+        return timeout_s * DEADLINE_FRACTION
+
+
+class Fql(RequestKind, frozen=True, tag=1):
+    """An FQL query, with the validated headers that affect its evaluation."""
+
+    body: bytes  # JSON: {"query": …, "arguments": …}
+    format: str = "tagged"  # tagged | simple | decorated
+    typecheck: bool | None = False  # None selects the database's setting
+    hints: bool = False
+    explain: bool = False  # include the plans in the statistics, and hints in the summary
+
+    access = Access.UNKNOWN
+    denied_action = ""  # The error of a denied write names its action.
+    admin_only = None
+    needs_worker = False
+
+
+class FeedRequest(RequestKind, frozen=True, tag=2):
     """A request for one page of events from the event source `token`.
 
     `start` is the (timestamp, ordinal) position to resume after. If it is None, the page starts at
@@ -69,6 +152,88 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
     changes: tuple[tuple[int, int, int], ...] | None = None
     is_replay: bool = False
     lists_changes: bool = False
+
+    access = Access.READ
+    denied_action = ""
+    admin_only = None
+    has_txn_time = False
+    limits_own_size = True
+    needs_worker = False
+
+    @property
+    def has_backpressure(self) -> bool:
+        return self.stream
+
+
+class SchemaCall(RequestKind, frozen=True, tag=3):
+    """A request to the schema API."""
+
+    request: SchemaRequest
+
+    admin_only = None
+
+    @property
+    def access(self) -> Access:
+        return Access.WRITE if self.request.writes else Access.READ
+
+    @property
+    def denied_action(self) -> str:
+        return f"schema.{self.request.action}" if self.request.writes else ""
+
+    @property
+    def needs_worker(self) -> bool:
+        return self.request.action not in ("keys", "cluster")
+
+
+class Export(RequestKind, frozen=True, tag=4):
+    """A request for the start or for one page of an export."""
+
+    request: ExportRequest
+
+    access = Access.READ
+    denied_action = "export"
+    admin_only = "An export contains roles and password hashes, so it requires an admin secret."
+    has_txn_time = False
+
+
+class Import(RequestKind, frozen=True, tag=5):
+    """A request to `/import/1`."""
+
+    body: bytes
+
+    access = Access.WRITE
+    denied_action = "import"
+    admin_only = "An import requires an admin secret."
+    unaudited_changes = ("credential.create",)  # The entry of the batch stands for them.
+
+
+class Bulk(RequestKind, frozen=True, tag=6):
+    """A request to `/bulk/1`."""
+
+    body: bytes
+
+    access = Access.WRITE
+    denied_action = "bulk_change"
+    admin_only = "A bulk change requires an admin secret."
+
+    def slice_s(self, timeout_s: float) -> float:
+        return min(BULK_BATCH_S, timeout_s / 4)  # A conflict repeats the batch.
+
+
+class IndexBuild(RequestKind, frozen=True, tag=7):
+    """A step of an index build. It comes from the leader itself, and has no caller or handler."""
+
+    step: BuildStep
+
+    access = Access.WRITE
+    denied_action = ""
+    yields_to_writes = True
+
+    def slice_s(self, timeout_s: float) -> float:  # noqa: ARG002 - a step has a fixed length
+        return BUILD_STEP_S
+
+
+Kind = Fql | FeedRequest | SchemaCall | Export | Import | Bulk | IndexBuild
 
 
 # The error code and message for a stream that cannot catch up.
@@ -100,53 +265,23 @@ class OpenedStream(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
-    """A query, or a feed, schema, export, import or bulk request, with validated headers."""
+    """A request of any kind, with its caller, its limits and its identity."""
 
-    body: bytes  # JSON: {"query": …, "arguments": …}
-    format: str = "tagged"  # tagged | simple | decorated
+    kind: Kind
     caller: Caller = Caller()
     timeout_ms: int = 120_000  # counted from arrival; forwarding reduces it to the remainder
     last_txn_ts: int = 0
     attempts_max: int = ATTEMPTS_DEFAULT
-    typecheck: bool = False
     request: RequestId | None = None
     attempt: int = 1  # above 1, an earlier attempt may still be in flight
-    feed: FeedRequest | None = None  # set for a feed request, whose `body` is empty
-    schema: SchemaRequest | None = None  # set for a schema API request
-    hints: bool = False  # include performance hints in the summary
-    typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
     # A read that only checks a secret. It sees every committed write, but gets no timestamp of its
     # own, so it can cause no log entry. Its `txn_ts` must not reach a client.
     is_probe: bool = False
     tenant: Tenant = ROOT_TENANT  # set by the member that received the request
     source: str = ""  # the client's IP address, for the audit log
     max_staleness_ms: int = 0  # applies only to a read-only query; 0 is linearizable
-    export: ExportRequest | None = None  # set for an export request, whose `body` is empty
-    is_import: bool = False  # `body` is that of a request to `/import/1`
-    build: BuildStep | None = None  # set only by the leader, for a step of an index build
-    explain: bool = False  # include the plans in the statistics, and hints in the summary
-    is_bulk: bool = False  # `body` is that of a request to `/bulk/1`
     # Set by a member of a standby: the current time, by which credentials expire. Otherwise 0.
     now_us: int = 0
-
-
-class Access(Enum):
-    """Whether a request writes."""
-
-    READ = auto()
-    WRITE = auto()
-    UNKNOWN = auto()  # the compiler decides
-
-
-def access_of(query: Query) -> Access:
-    """Return what is known about a request without compiling it."""
-    if query.is_import or query.is_bulk:
-        return Access.WRITE
-    if query.feed is not None or query.export is not None:
-        return Access.READ
-    if query.schema is not None:
-        return Access.WRITE if query.schema.writes else Access.READ
-    return Access.UNKNOWN
 
 
 class NotReadOnly(Exception):

@@ -94,6 +94,7 @@ class QueryView:
         buffer: Buffer | None = None,
     ) -> None:
         self._buffer = Buffer(reader, schema.scope, snapshot_ts) if buffer is None else buffer
+        self.reader = reader  # Reads through it bypass the buffered writes and the read set.
         self.found_dead = self._buffer.found_dead  # Shared with the views of other databases.
         self._meter = meter_of(reader)
         self._schema_of = schema_of

@@ -52,7 +52,7 @@ from faunadb.model.values import Fields, Time
 from faunadb.net import frames as net
 from faunadb.node.admin.models import InitRequest, MembershipRequest
 from faunadb.node.cluster.steady_time import SteadyTime
-from faunadb.node.requests import Caller, Query
+from faunadb.node.requests import Caller, Fql, Query
 from faunadb.node.routing import error_codec
 from faunadb.node.routing import messages as routing_messages
 from faunadb.node.workers import protocol
@@ -99,9 +99,11 @@ PAYLOADS: list[codec.Payload] = [
     codec.EnableWrites(),
 ]
 NODE_MESSAGES: list[routing_messages.NodeMessage] = [
-    routing_messages.Forward(1, Query(b'{"query":"1"}', request=REQUEST)),
+    routing_messages.Forward(1, Query(Fql(b'{"query":"1"}'), request=REQUEST)),
     routing_messages.Forwarded(1, response=codec.QueryResponse(200, b"1", "", 7, 0)),
-    routing_messages.ForwardBatch([routing_messages.Forward(1, Query(b"{}", request=REQUEST))]),
+    routing_messages.ForwardBatch(
+        [routing_messages.Forward(1, Query(Fql(b"{}"), request=REQUEST))]
+    ),
     routing_messages.ForwardedBatch([routing_messages.Forwarded(1, not_leader=True)]),
     routing_messages.ReadPointRequest(1, 2, 3),
     routing_messages.ReadPoint(1, 2, 3),
@@ -385,7 +387,7 @@ DECODERS = [
     Decoder(
         "worker: jobs",
         protocol.decode_job,
-        [bytes(protocol.encode_frame(protocol.Job(Query(b"{}"), 1, 2, "s", 3, 1))[4:])],
+        [bytes(protocol.encode_frame(protocol.Job(Query(Fql(b"{}")), 1, 2, "s", 3, 1))[4:])],
     ),
     Decoder(
         "worker: results",

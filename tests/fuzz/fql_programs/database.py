@@ -16,12 +16,13 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import FeedRequest, Query
+from faunadb.node.requests import Access, FeedRequest, Fql, Query, SchemaCall
 from faunadb.store.transaction import QueryView
 from support.fql.real_store import fake_random_bytes
+from support.fql.requests import fql_query
 from support.node.cluster import reraise
 from support.store import LEADER_TERM, StoreHarness, next_build_step
 
@@ -50,7 +51,7 @@ class Database:
 
         Returns None if the request is invalid or exceeds the step budget.
         """
-        query = Query(msgspec.json.encode({"query": program}), **options)
+        query = fql_query(msgspec.json.encode({"query": program}), **options)
         try:
             return self._run_on_loop(program, query)
         except OverBudget:
@@ -65,7 +66,7 @@ class Database:
     def schema(self, action: str, text: str | None = None, **options: Any) -> int:
         """Send a schema API request and return the HTTP status, or 0 if it exceeds the budget."""
         files = () if text is None else (("main.fsl", text),)
-        query = Query(b"", schema=SchemaRequest(action, files, **options))
+        query = Query(SchemaCall(SchemaRequest(action, files, **options)))
         try:
             return self._evaluate(query, Budget(STEPS_MAX, deep=True))[0].http_status
         except OverBudget:
@@ -89,7 +90,7 @@ class Database:
         self.run_query({"fql": ["let x = ", {"value": data}, "\n[x, x == x, '' + x]"]}, **options)
 
     def _run_on_loop(self, program: Any, query: Query) -> Any:
-        if is_large(query):
+        if is_large(query.kind):
             raise OverBudget
         start_s = time.thread_time()
         try:
@@ -100,9 +101,10 @@ class Database:
                 self.slowest = elapsed_s, program
 
     def _run(self, query: Query, budget: Budget) -> Any:
+        assert isinstance(query.kind, Fql)
         response, ts = self._evaluate(query, budget)
         return msgspec.json.decode(
-            query_response(fill_txn_time(response, ts), Format(query.format), "").body
+            query_response(fill_txn_time(response, ts), Format(query.kind.format), "").body
         )
 
     def _evaluate(self, query: Query, budget: Budget) -> tuple[QueryResponse, int]:
@@ -110,7 +112,7 @@ class Database:
         with self._store.kv.read() as reader:
             view = self._view(reader, ts)
             response, view = self._engine.execute(query, view, budget)
-        if response.http_status == 200 and (query.schema is None or query.schema.writes):
+        if response.http_status == 200 and query.kind.access is not Access.READ:
             ts = self._commit(view) or ts
         return response, ts
 
@@ -134,11 +136,10 @@ class Database:
     def _feed(self, token: str) -> None:
         ts = self._tick()
         with self._store.kv.read() as reader:
-            params = EvaluationParams(ts, Budget(STEPS_MAX, deep=True), self._store.ids.generate)
-            schema_of = partial(self._store.schemas.at, reader, ts=ts)
-            query = Query(b"", feed=FeedRequest(token, PAGES_MAX))
+            view, budget = self._view(reader, ts), Budget(STEPS_MAX, deep=True)
+            query = Query(FeedRequest(token, PAGES_MAX))
             try:
-                msgspec.json.decode(self._engine.feed(query, schema_of, reader, params).data)
+                msgspec.json.decode(self._engine.execute(query, view, budget)[0].data)
             except (OverBudget, InvalidRequest):
                 return
 

@@ -26,7 +26,7 @@ from faunadb.errors import (
     TooManyPending,
 )
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql, Query
 from faunadb.node.tenants.budget import MemoryBudget, Refusal
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.jobs import JobTooSlow
@@ -254,7 +254,7 @@ def test_result_is_encoded_without_a_copy_of_its_data(data: bytes) -> None:
 
 def test_invalid_request_does_not_restart_worker(root: Path) -> None:
     """Otherwise a client could force a process start with every malformed request."""
-    malformed = Query(b'{"query":' + b"[" * 100_000)
+    malformed = Query(Fql(b'{"query":' + b"[" * 100_000))
 
     async def run() -> None:
         pool = Pool(root)
@@ -480,7 +480,7 @@ def test_full_job_queue_rejects_immediately(root: Path) -> None:
 
 def test_truncated_frame_is_malformed() -> None:
     """A worker can be killed after writing any number of bytes."""
-    job = Job(Query(b"{}"), 1, 2, STATE, 3, 1)
+    job = Job(Query(Fql(b"{}")), 1, 2, STATE, 3, 1)
     body = encode_frame(job)[4:]
 
     assert job == decode_job(body)

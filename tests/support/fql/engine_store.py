@@ -11,9 +11,9 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import fill_transaction_time
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.sliced_reader import SlicedReader
-from faunadb.node.requests import Caller, FeedRequest, Query
+from faunadb.node.requests import Caller, FeedRequest, Fql, Import, Query, SchemaCall
 from faunadb.server.process.system import SystemClock
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
@@ -58,15 +58,7 @@ class EngineStore:
         A `typecheck` of None selects the database's setting, as a client does by default.
         """
         body = json.dumps({"query": text, "arguments": arguments}).encode()
-        query = Query(
-            body,
-            form,
-            caller_of(who),
-            hints=hints,
-            explain=explain,
-            typecheck=bool(typecheck),
-            typecheck_unspecified=typecheck is None,
-        )
+        query = Query(Fql(body, form, typecheck, hints, explain), caller=caller_of(who))
         return self._execute(query, commit=commit)
 
     def data(self, text: str, who: str = "admin", **arguments: Any) -> Any:
@@ -83,20 +75,22 @@ class EngineStore:
 
     def schema(self, request: SchemaRequest, who: str = "admin") -> dict[str, Any]:
         return self._execute(
-            Query(b"", caller=caller_of(who), schema=request), commit=request.writes
+            Query(SchemaCall(request), caller=caller_of(who)), commit=request.writes
         )
 
     def import_request(self, body: bytes, who: str = "admin") -> dict[str, Any]:
-        return self._execute(Query(body, caller=caller_of(who), is_import=True), commit=True)
+        return self._execute(Query(Import(body), caller=caller_of(who)), commit=True)
 
     def feed(self, request: FeedRequest, who: str = "admin") -> dict[str, Any]:
         """Return a page of events, or the message of an invalid request under "invalid"."""
         self.now_us += SECOND_US
-        params = EvaluationParams(self.now_us, _budget(), self.world.ids.generate)
-        query = Query(b"", caller=caller_of(who), feed=request)
+        query = Query(request, caller=caller_of(who))
         with self.world.kv.read() as reader:
+            view = self.engine.view(
+                reader, self._schemas(reader), self.now_us, self.world.ids.generate
+            )
             try:
-                response = self.engine.feed(query, self._schemas(reader), reader, params)
+                response, _ = self.engine.execute(query, view, _budget())
             except InvalidRequest as error:
                 return {"invalid": str(error)}
         page: dict[str, Any] = json.loads(response.data)

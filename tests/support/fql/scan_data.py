@@ -10,7 +10,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
 from faunadb.node.query.sliced_reader import SlicedReader
-from faunadb.node.requests import Caller, Query
+from faunadb.node.requests import Caller, Fql, Query
 from faunadb.server.process.system import SystemClock
 from faunadb.store.writes.effects import Effects
 from support.fql.engine_store import SECOND_US, EngineStore
@@ -114,7 +114,7 @@ def evaluate(
     It reads the store as a worker does.
     """
     ts, world = store.now_us + SECOND_US, store.world
-    query = Query(json.dumps({"query": text}).encode(), "tagged", Caller(who))
+    query = Query(Fql(json.dumps({"query": text}).encode(), "tagged"), caller=Caller(who))
     with closing(SlicedReader(world.kv, SystemClock())) as reader:
         root = store.engine.view(
             reader, lambda number: world.schemas.at(reader, number, ts), ts, world.ids.generate

@@ -18,7 +18,7 @@ from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.cluster.compaction_scheduler import CompactionStage
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import CANCELLED, Caller, Outcome, Query
+from faunadb.node.requests import CANCELLED, Caller, IndexBuild, Outcome, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.node.workers.jobs import JobDone, Workers, evaluate_job
@@ -43,6 +43,7 @@ from faunadb.raft.state import CoreConfig
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.schema import SchemaCache
+from support.fql.requests import fql_query
 from support.store import MemoryKeyValue
 
 START_US = 1_800_000_000_000_000
@@ -150,7 +151,8 @@ class ManualWorkers(Workers):
         is_pinned: bool = False,
     ) -> None:
         job = Job(query, ts, term, state="", worker=0, share=0, is_pinned=is_pinned)
-        jobs = self.jobs if query.build is None or self.holds_builds else self.build_jobs
+        is_build = isinstance(query.kind, IndexBuild)
+        jobs = self.jobs if not is_build or self.holds_builds else self.build_jobs
         jobs.append((job, done))
 
     def cancel(self, query: Query) -> None:
@@ -451,4 +453,6 @@ class Cluster:
 
 
 def query(text: str, *, request: RequestId | None = None, **options: Any) -> Query:
-    return Query(json.dumps({"query": text}).encode(), format="simple", request=request, **options)
+    return fql_query(
+        json.dumps({"query": text}).encode(), format="simple", request=request, **options
+    )

@@ -15,7 +15,7 @@ from faunadb.fql.compile import compile_query
 from faunadb.fql.documents.field_types import parsed_type
 from faunadb.fql.runtime.budget import Budget
 from faunadb.node.query.program_cache import ProgramCache
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql
 from support.fql.schemas import EMPTY_SCHEMA
 from support.node.cluster import reraise
 
@@ -125,7 +125,7 @@ def test_distinct_long_queries_do_not_accumulate(
         for n in range(60):
             text = f'if (false) "\U0001f600{n}' + "a" * 64000 + '" else 1'
             body = {"query": {"fql": [text]} if as_template else text}
-            query = Query(json.dumps(body, ensure_ascii=False).encode())
+            query = Fql(json.dumps(body, ensure_ascii=False).encode())
             programs.prepare(query, EMPTY_SCHEMA, Budget())
 
     assert retained_bytes(prepare_all) < 8 * MIB

@@ -28,7 +28,7 @@ from faunadb.api.ports import Database
 from faunadb.cache import LookupTable
 from faunadb.errors import FaunaError, TooManyPending, Unauthorized
 from faunadb.fql.auth.database_scope import unauthorized
-from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
+from faunadb.node.requests import HOLD_WITHOUT_LEADER_S, Caller, Fql, Outcome, Query, Reply
 
 # An accepted secret passes without another check for this long. The deletion of a key raises the
 # timestamp ceiling by more than that, so its last requests cannot cause a log entry either.
@@ -114,7 +114,7 @@ class Gate:
 
         def probe(caller: Caller) -> None:
             query = Query(
-                b'{"query":"null"}', caller=caller, timeout_ms=PROBE_TIMEOUT_MS, is_probe=True
+                Fql(b'{"query":"null"}'), caller=caller, timeout_ms=PROBE_TIMEOUT_MS, is_probe=True
             )
             submit(query, lambda outcome: finish(_probe_result(caller, outcome)))
 

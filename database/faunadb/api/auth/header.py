@@ -28,7 +28,7 @@ from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.model.codec import QueryResponse, RequestId
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 ROOT_KEY_FORMAT = (
@@ -127,7 +127,7 @@ def verify_caller(
         succeeded = isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK
         done(None if succeeded else outcome)
 
-    database.submit(Query(b'{"query":"null"}', caller=caller), on_outcome)
+    database.submit(Query(Fql(b'{"query":"null"}'), caller=caller), on_outcome)
 
 
 def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | None:

@@ -25,7 +25,7 @@ from faunadb.fql.auth.access_providers import audience_database, jwt_secret_clai
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.requests import Caller, Outcome, Query, Reply
+from faunadb.node.requests import Caller, Outcome, Query, Reply, SchemaCall
 
 _HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
 AuthCallback = Callable[[Caller | FaunaError], None]
@@ -117,7 +117,7 @@ class JwtAuthenticator:
                 self._verify_signature(token, provider, done)
 
         request = SchemaRequest("keys", name=token.issuer, kind=str(token.database))
-        self._submit(Query(b"", schema=request, is_probe=True), on_provider)
+        self._submit(Query(SchemaCall(request), is_probe=True), on_provider)
 
     def _verify_signature(self, token: Token, provider: _ProviderKeys, done: AuthCallback) -> None:
         uri = provider.jwks_uri

@@ -15,7 +15,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClusterStatus
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Outcome, Query, SchemaCall
 
 _NOT_JOINED = protocol_error(503, "time_out", "This member has not joined a cluster yet.")
 _SCOPES: dict[str, PingScope] = {
@@ -55,7 +55,7 @@ class ClusterEndpoints:
             else:
                 respond(query_response(outcome, Format.TAGGED, ""))
 
-        self._database.submit(Query(b"", caller=caller, schema=SchemaRequest("cluster")), reply)
+        self._database.submit(Query(SchemaCall(SchemaRequest("cluster")), caller=caller), reply)
 
     def status(self, _request: Request, caller: Caller, respond: Respond) -> None:
         """Report the status of all members.

@@ -13,7 +13,7 @@ from faunadb.api.responses import JSON, JSON_TYPE, Headers, Respond, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Outcome, Query, SchemaCall
 
 _REQUEST = SchemaRequest("environment")
 _encode = msgspec.json.Encoder().encode
@@ -26,7 +26,7 @@ class EnvironmentEndpoint:
         self._database = database
 
     def handle(self, _request: Request, caller: Caller, respond: Respond) -> None:
-        query = Query(b"", caller=caller, schema=_REQUEST)
+        query = Query(SchemaCall(_REQUEST), caller=caller)
         self._database.submit(query, lambda outcome: respond(environment_response(outcome)))
 
 

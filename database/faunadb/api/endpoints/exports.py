@@ -20,7 +20,7 @@ from faunadb.api.responses import Respond, Response, error_response, protocol_er
 from faunadb.errors import FaunaError, InvalidRequest, Unauthorized
 from faunadb.fql.wire.exports import ExportDetails, ExportRequest
 from faunadb.fql.wire.tagged import Format
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Export, Outcome, Query
 
 START_PATH, PAGE_PATH = "/export/1/start", "/export/1/page"
 AFTER_HEADER = "x-export-after"
@@ -50,7 +50,7 @@ class ExportEndpoints:
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
         export = parse_export_request(request.path, request.body)
         query = Query(
-            b"", caller=caller, timeout_ms=self._timeout_ms, source=request.source, export=export
+            Export(export), caller=caller, timeout_ms=self._timeout_ms, source=request.source
         )
 
         def reply(outcome: Outcome) -> None:

@@ -79,11 +79,7 @@ def feed_response(outcome: Outcome) -> Response:
 
 def _query(request: FeedRequest, options: Options, caller: Caller) -> Query:
     return Query(
-        b"",
-        caller=caller,
-        timeout_ms=options.timeout_ms,
-        last_txn_ts=options.last_txn_ts,
-        feed=request,
+        request, caller=caller, timeout_ms=options.timeout_ms, last_txn_ts=options.last_txn_ts
     )
 
 

@@ -9,7 +9,7 @@ from faunadb.api.request import Request
 from faunadb.api.responses import Respond, Response, query_response
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Bulk, Caller, Import, Outcome, Query
 
 
 class _Counts(msgspec.Struct):
@@ -33,15 +33,10 @@ class ImportEndpoint:
         self.totals = dict.fromkeys(("imported", "skipped", "expired", "rejected"), 0)
 
     def handle(
-        self, request: Request, caller: Caller, respond: Respond, *, is_bulk: bool = False
+        self, kind: type[Import | Bulk], request: Request, caller: Caller, respond: Respond
     ) -> None:
         query = Query(
-            request.body,
-            caller=caller,
-            timeout_ms=self._timeout_ms,
-            source=request.source,
-            is_import=not is_bulk,
-            is_bulk=is_bulk,
+            kind(request.body), caller=caller, timeout_ms=self._timeout_ms, source=request.source
         )
 
         def reply(outcome: Outcome) -> None:

@@ -18,7 +18,7 @@ from faunadb.api.responses import Respond, Response, error_headers
 from faunadb.errors import FaunaError, Unauthorized
 from faunadb.model.codec import QueryResponse
 from faunadb.model.times import format_nanos
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 _PROBE = re.compile(rb'\s*\{\s*"now"\s*:\s*null\s*\}\s*')
 _PROBE_BYTES_MAX = 64
@@ -64,7 +64,7 @@ class ProbeEndpoint:
         self._database = database
 
     def handle(self, request: Request, caller: Caller, respond: Respond) -> None:
-        query = Query(b'{"query":"null"}', caller=caller)
+        query = Query(Fql(b'{"query":"null"}'), caller=caller)
         request.cancel = self._database.submit(query, lambda each: respond(probe_response(each)))
 
 

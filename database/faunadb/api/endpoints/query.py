@@ -12,7 +12,7 @@ from faunadb.api.request import Request
 from faunadb.api.responses import Respond, query_response
 from faunadb.errors import DeadlineExceeded, InvalidRequest
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Fql, Outcome, Query
 
 TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
 
@@ -58,18 +58,13 @@ class QueryEndpoint:
             reply(DeadlineExceeded("The query was not started."))
             return
         query = Query(
-            body=request.body,
-            format=form,
+            Fql(body, form, options.typecheck, options.hints, options.explain),
             caller=caller,
             timeout_ms=min(options.timeout_ms, self._timeout_ms_max),
             last_txn_ts=options.last_txn_ts,
             attempts_max=options.attempts_max,
-            typecheck=options.typecheck is True,
             request=scope_request_id(caller, options.request),
             attempt=options.attempt,
-            hints=options.hints,
-            explain=options.explain,
-            typecheck_unspecified=options.typecheck is None,
             source=source,
             max_staleness_ms=options.max_staleness_ms,
         )

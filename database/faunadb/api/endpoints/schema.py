@@ -26,7 +26,7 @@ from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.schema_api.items import KINDS
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Outcome, Query, SchemaCall
 
 PREFIX = "/schema/1/"
 PARTS_MAX = 1100  # slightly above the limit on schema files
@@ -68,7 +68,7 @@ class SchemaEndpoints:
         except SchemaRequestError as error:
             respond(schema_error_response(error))
             return
-        query = Query(b"", caller=caller, schema=schema_request, source=request.source)
+        query = Query(SchemaCall(schema_request), caller=caller, source=request.source)
         colors = wants_colors(request.query_string)
 
         def reply(outcome: Outcome) -> None:

@@ -128,10 +128,10 @@ class Streams:
 
         The stream ends when `is_revoked` returns true, which `wake_all` makes it check.
         """
-        assert query.feed is not None
+        assert isinstance(query.kind, FeedRequest)
         share = (
             self.database.tenant(query.caller),
-            1 + len(query.feed.token) // TOKEN_CHARS_PER_STREAM,
+            1 + len(query.kind.token) // TOKEN_CHARS_PER_STREAM,
         )
         if not self._shares.allows(*share):
             respond(error_response(TooManyPending("Too many streams are open.", retry_after_s=1)))
@@ -218,7 +218,8 @@ class Streams:
         if ts != self._page_cache_ts:
             self._page_cache.clear()
             self._page_cache_ts = ts
-        key = (query.caller, query.feed) if query.feed and query.feed.changes else None
+        assert isinstance(query.kind, FeedRequest)
+        key = (query.caller, query.kind) if query.kind.changes else None
         cached = self._page_cache.get(key)
         if cached is not None:
             done(cached)
@@ -302,9 +303,9 @@ class Stream:
         is_revoked: Callable[[], bool],
         tenant: TenantPath,
     ) -> None:
-        assert query.feed is not None
+        assert isinstance(query.kind, FeedRequest)
         self._is_revoked = is_revoked
-        self._streams, self._query, self._feed_request = streams, query, query.feed
+        self._streams, self._query, self._feed_request = streams, query, query.kind
         self.id = secrets.token_hex(8)
         self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
@@ -424,7 +425,7 @@ class Stream:
 
     def _submit(self, request: FeedRequest, on_data: Callable[[bytes], None]) -> None:
         self._busy = True
-        query = msgspec.structs.replace(self._query, feed=request, timeout_ms=READ_MS)
+        query = msgspec.structs.replace(self._query, kind=request, timeout_ms=READ_MS)
         self._cancel = self._streams.read(query, partial(self._on_outcome, on_data))
 
     def _on_outcome(self, on_data: Callable[[bytes], None], outcome: Outcome) -> None:

@@ -6,7 +6,7 @@ therefore replicated, limited and audited like any others.
 
 import msgspec
 
-from faunadb.errors import Forbidden, InvalidRequest, QueryError
+from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.importing.batches import ImportView, import_batch
 from faunadb.fql.importing.messages import RECORDS_MAX, BatchImport, SchemaImport
 from faunadb.fql.importing.schema import import_schema
@@ -24,12 +24,12 @@ _header_decoder: msgspec.json.Decoder[SchemaImport | BatchImport] = msgspec.json
 def handle_import(
     body: bytes, view: ImportView, context: Context, compiler: Compiler, budget: Budget
 ) -> tuple[int, bytes]:
-    """Return the status and the JSON of the result or error. Raises `OverBudget`."""
+    """Return the status and the JSON of the result or error. Raises `OverBudget`.
+
+    The caller must be an admin, and `budget` that of a worker.
+    """
     try:
-        if context.role != "admin":
-            raise Forbidden("An import requires an admin secret.")
         rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
-        rt.require_worker()
         request, lines = _parse(body)
         if isinstance(request, SchemaImport):
             status = NOT_APPLIED if request.dry_run else 200

@@ -40,7 +40,7 @@ from faunadb.node.admin.models import (
 from faunadb.node.admin.standby import StandbyAdmin, promotion_report
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.requests import Outcome, Query
+from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.node.routing.messages import ReadPoint, ReadPointRequest
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, Term
@@ -316,7 +316,7 @@ class MemberAdmin:
             if not future.done():
                 future.set_result(outcome)
 
-        self.node.submit(Query(_NULL_QUERY, timeout_ms=CATCH_UP_TIMEOUT_MS), resolve)
+        self.node.submit(Query(Fql(_NULL_QUERY), timeout_ms=CATCH_UP_TIMEOUT_MS), resolve)
         outcome = await future
         if isinstance(outcome, FaunaError):
             raise AdminError("unavailable", f"cannot catch up with the leader: {outcome}")

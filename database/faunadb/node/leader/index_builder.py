@@ -16,7 +16,7 @@ from functools import partial
 
 from faunadb.errors import InvalidRequest, QuotaExceeded
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import NotLeader, Outcome, Query, Write
+from faunadb.node.requests import IndexBuild, NotLeader, Outcome, Query, Write
 from faunadb.node.tenants.shares import Shares
 from faunadb.node.tenants.tenant import Tenant
 from faunadb.node.workers.jobs import BUILD_CONTINUES, BUILD_FAILED, JobTooSlow, WorkerDied
@@ -77,11 +77,10 @@ class IndexBuilder:
             if build.due_s is not None and now_s >= build.due_s:
                 build.due_s = None
                 query = Query(
-                    b"",
+                    IndexBuild(build.step),
                     timeout_ms=STEP_TIMEOUT_S * 1000,
                     attempts_max=1,
                     tenant=build.tenant,
-                    build=build.step,
                 )
                 writes.append(Write(query, now_s + STEP_TIMEOUT_S, partial(self._done, build)))
         return writes

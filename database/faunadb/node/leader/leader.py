@@ -482,7 +482,7 @@ class Leader:
         elif self.reservations.blocks(write, outcome, ts):
             self._evaluate(write, now_us, attempts_left, conflict)  # waiting uses up no attempt
         elif self._tip.still_valid(outcome, self.term) and not self._tip.expired(outcome, ts):
-            if query.build is not None:
+            if query.kind.yields_to_writes:
                 outcome = self._tip.without_overwritten(outcome)
             self._finish_write(write, _with_retry_count(outcome, retries), ts)
         elif attempts_left > 1:

@@ -90,7 +90,7 @@ class LeaderTip:
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
         """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
-        if is_large(query) or query.build is not None:
+        if is_large(query.kind):
             raise OverBudget
         reader = self._metered(self._view().tip)
         response, effects = self._engine.execute_with_effects(

@@ -4,7 +4,7 @@ import json
 
 import msgspec
 
-from faunadb.errors import Forbidden, InvalidRequest
+from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.model.audit import Actor, AuditRecord, Denial
 from faunadb.model.codec import QueryResponse
@@ -27,9 +27,8 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     Raises `InvalidRequest` if the record does not fit in the transaction's log entry, or would
     write more than `LOG_BYTES_MAX` to the audit log.
     """
-    changes = view.catalog.changes()
-    if query.is_import:  # The entry of the batch stands for its credentials.
-        changes = tuple(each for each in changes if each.action != "credential.create")
+    unaudited = query.kind.unaudited_changes
+    changes = tuple(each for each in view.catalog.changes() if each.action not in unaudited)
     if not changes:
         return effects
     actor, database = actor_of(query.caller, view), database_path(view.ancestors)
@@ -46,24 +45,23 @@ def with_audit_record(effects: Effects, query: Query, view: QueryView) -> Effect
     return msgspec.structs.replace(effects, audit=record)
 
 
-def with_denial(
-    response: QueryResponse, query: Query, view: QueryView, write: tuple[str, int] | None = None
+def with_denied_write(
+    response: QueryResponse, query: Query, view: QueryView, write: tuple[str, int] | None
 ) -> QueryResponse:
-    """Add a `Denial` to the response if it refuses an action that the audit log would report.
+    """Add a `Denial` to the response if the audit log would report `write`.
 
     `write` is `QueryError.denied`.
     """
-    if write is not None and write[1] in AUDITED:
-        verb = {"delete": "delete", "write": "update"}.get(write[0], "create")
-        attempted = f"{AUDITED[write[1]]}.{verb}"
-    elif response.http_status != Forbidden.http_status:
+    if write is None or write[1] not in AUDITED:
         return response
-    elif query.schema is None:
-        attempted = "import" if query.is_import else "bulk_change" if query.is_bulk else "export"
-    elif query.schema.writes:
-        attempted = f"schema.{query.schema.action}"
-    else:
-        return response
+    verb = {"delete": "delete", "write": "update"}.get(write[0], "create")
+    return with_denial(response, query, view, f"{AUDITED[write[1]]}.{verb}")
+
+
+def with_denial(
+    response: QueryResponse, query: Query, view: QueryView, attempted: str
+) -> QueryResponse:
+    """Add a `Denial` of the action `attempted` to the response."""
     denial = Denial(attempted, database_path(view.ancestors), actor_of(query.caller, view))
     return msgspec.structs.replace(response, denial=denial)
 

@@ -55,7 +55,7 @@ class CallerCache:
 
     def find(self, query: Query, root: QueryView) -> tuple[QueryView, Context] | None:
         """Return the caller's view and context if they are valid in the snapshot of `root`."""
-        key = query.caller, query.hints
+        key = query.caller, query.kind.hints
         entry = self._entries.get(key)
         if entry is not None:
             is_live = query.now_us < (entry.view.valid_before or math.inf)
@@ -79,7 +79,7 @@ class CallerCache:
         size_bytes = _size_bytes(query.caller, entry)
         # A larger entry would evict too many others.
         if size_bytes < min(ENTRY_BYTES_MAX, self._entries.bytes_max // 16):
-            self._entries.put((query.caller, query.hints), entry, size_bytes)
+            self._entries.put((query.caller, query.kind.hints), entry, size_bytes)
 
     def clear(self) -> None:
         """Discard all entries after leadership is lost, because schema versions can be reused."""

@@ -1,8 +1,8 @@
 """The query engine, which runs FQL against a snapshot of the store.
 
 The FQL implementation depends only on the `View` protocol, which the store implements. This module
-connects the two: it authenticates the caller, compiles and evaluates the query, and builds the
-response. The event loop and the worker processes use the same engine.
+connects the two: it authenticates the caller and passes the request to the handler of its kind
+(`handlers.py`). The event loop and the worker processes use the same engine.
 
 An FQL error is an ordinary response. It depends on the data that the query saw, so it is released
 under the same conditions as a result (safety rule 4 in `docs/internals/safety.md`).
@@ -15,49 +15,33 @@ from functools import lru_cache, partial
 import msgspec
 
 from faunadb.cache import CACHE_BYTES_DEFAULT
-from faunadb.errors import Forbidden, QueryError, Unauthorized
+from faunadb.errors import Forbidden, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
 from faunadb.fql.auth.database_scope import select_database, unauthorized, with_inherited_settings
-from faunadb.fql.bulk import handle_bulk
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.evaluate import run
 from faunadb.fql.executor.computed_index import index_field_evaluator
-from faunadb.fql.importing.endpoint import handle_import
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_ever_write
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import SERVER_ROLES, Context
-from faunadb.fql.runtime.summary import summarize_error, summarize_log
-from faunadb.fql.runtime.view import View
-from faunadb.fql.schema_api.endpoints import (
-    SchemaRequest,
-    SchemaResponse,
-    handle_schema_request,
-    schema_error_message,
-)
-from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import PasswordCheck, QueryResponse
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.query.audit_record import with_audit_record, with_denial
 from faunadb.node.query.caller_cache import CallerCache, WatchedView
-from faunadb.node.query.export import export_response
-from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
+from faunadb.node.query.feeds import CachedChanges
+from faunadb.node.query.handlers import HANDLERS, Evaluation
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.past_roles import with_role_times
 from faunadb.node.query.program_cache import (
-    PreparedQuery,
     ProgramCache,
-    TypeCheckResult,
-    is_large,
 )
 from faunadb.node.query.responses import (
-    error_response,
-    response_stats,
+    forbidden_response,
     unauthorized_response,
 )
-from faunadb.node.requests import Access, NotReadOnly, Query, access_of
+from faunadb.node.requests import Access, NotReadOnly, Query
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView, SchemaOf
@@ -66,24 +50,10 @@ from faunadb.store.writes.dead_ranges import DeadRanges
 from faunadb.store.writes.effects import Effects, ReadSet
 
 CONTEXTS_CACHED_MAX = 64
-_UNCHECKED = TypeCheckResult("", ())
-_json = msgspec.json.Encoder().encode
-
-
-class EvaluationParams(msgspec.Struct, frozen=True):
-    """The snapshot timestamp and the limits of one evaluation.
-
-    `generate_id` returns a new document ID for a time in microseconds.
-    """
-
-    ts: int
-    budget: Budget
-    generate_id: Callable[[int], int]
-    cached_changes: CachedChanges | None = None  # the member's change cache; None in a worker
 
 
 class QueryEngine:
-    """Evaluates queries, feed requests and schema requests.
+    """Evaluates every kind of client request.
 
     `cursor_key` and `incarnation` are the same on all members. `on_internal_error` is called with
     each bug that a query triggers, and may re-raise it. The caches of programs and of callers take
@@ -145,51 +115,10 @@ class QueryEngine:
             buffer=Buffer(reader, ROOT, ts, None, known_dead),
         )
 
-    def feed(
-        self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
-    ) -> QueryResponse:
-        """Return a page of events, an encoded `OpenedStream`, or a 401 response.
-
-        Raises `InvalidRequest` and `OverBudget`.
-        """
-        try:
-            response = self._feed(query, schema_of, reader, params)
-        except INTERNAL_ERRORS as error:
-            self.on_internal_error(error)
-            response = INTERNAL_ERROR_RESPONSE
-        finally:
-            checks = self._take_password_checks() if self._password_checks else ()
-        return msgspec.structs.replace(response, password_checks=checks) if checks else response
-
     def _take_password_checks(self) -> tuple[PasswordCheck, ...]:
         checks = tuple(self._password_checks.values())
         self._password_checks.clear()
         return checks
-
-    def _feed(
-        self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
-    ) -> QueryResponse:
-        assert query.feed is not None
-        entered = self.enter(
-            query, self.view(reader, schema_of, params.ts, params.generate_id), params.budget
-        )
-        if isinstance(entered, QueryResponse):
-            return entered
-        view, context = entered
-        schema = view.schema
-        feed_context = FeedContext(
-            reader=reader,
-            schema=schema,
-            context=context,
-            view=view,
-            caller=query.caller,
-            ts=params.ts,
-            budget=params.budget,
-            cached_changes=params.cached_changes,
-        )
-        return QueryResponse(
-            200, build_feed_response(query.feed, feed_context), "", params.ts, schema.version
-        )
 
     def enter(
         self, query: Query, view: QueryView, budget: Budget
@@ -204,7 +133,7 @@ class QueryEngine:
         """
         caller = query.caller
         if caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES:
-            return view, self._context_for(caller.role, query.hints)
+            return view, self._context_for(caller.role, query.kind.hints)
         cached = self.callers.find(query, view)
         if cached is not None:
             return cached
@@ -245,7 +174,7 @@ class QueryEngine:
 
     def _context(self, query: Query, view: QueryView) -> Context:
         caller = query.caller
-        context = self._context_for(caller.role, query.hints)
+        context = self._context_for(caller.role, query.kind.hints)
         if caller.claim is not None:
             context = msgspec.structs.replace(context, payload=jwt_payload(caller.claim))
         return with_inherited_settings(context, view.ancestors) if view.ancestors else context
@@ -253,7 +182,7 @@ class QueryEngine:
     def execute(
         self, query: Query, view: QueryView, budget: Budget
     ) -> tuple[QueryResponse, QueryView]:
-        """Authenticate, compile and evaluate a query, starting from a view of the root database.
+        """Authenticate and evaluate a request, starting from a view of the root database.
 
         Return the response and the view that holds the query's effects. Raises `OverBudget` and
         `InvalidRequest`.
@@ -269,12 +198,18 @@ class QueryEngine:
             response = msgspec.structs.replace(response, password_checks=checks)
         return response, view
 
-    def read(self, query: Query, view: QueryView, budget: Budget) -> QueryResponse:
+    def read(
+        self,
+        query: Query,
+        view: QueryView,
+        budget: Budget,
+        cached_changes: CachedChanges | None = None,
+    ) -> QueryResponse:
         """Like `execute`, for a query that was routed as a read and runs on the event loop.
 
         Raises `NotReadOnly` if the query may write, and lets `INTERNAL_ERRORS` propagate.
         """
-        return self._execute(query, view, budget, is_read=True)[0]
+        return self._execute(query, view, budget, cached_changes, is_read=True)[0]
 
     def execute_with_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int
@@ -307,118 +242,33 @@ class QueryEngine:
         return may_ever_write(context, view.schema)
 
     def _execute(
-        self, query: Query, view: QueryView, budget: Budget, *, is_read: bool = False
+        self,
+        query: Query,
+        view: QueryView,
+        budget: Budget,
+        cached_changes: CachedChanges | None = None,
+        *,
+        is_read: bool = False,
     ) -> tuple[QueryResponse, QueryView]:
         entered = self.enter(query, view, budget)
         if isinstance(entered, QueryResponse):
             return entered, view
         view, context = entered
-        if is_read and (is_large(query) or access_of(query) is Access.WRITE):
+        kind = query.kind
+        if is_read and kind.access is Access.WRITE:
             raise NotReadOnly
-        if query.export is not None:
-            if is_read:
-                raise OverBudget  # a page takes too long for the event loop
-            return with_denial(export_response(query, view, context, budget), query, view), view
-        if query.schema is not None:
-            return with_denial(self._schema(query.schema, view, budget, context), query, view), view
-        if query.is_import or query.is_bulk:
-            handle = handle_import if query.is_import else handle_bulk
-            compiler = compiler_of(view.schema)
-            status, data = handle(query.body, view, context, compiler, budget)
-            response = QueryResponse(status, data, "", 0, view.schema.version)
-            return with_denial(response, query, view), view
-        prepared = self.programs.prepare(query, view.schema, budget, is_last_use=True)
-        if isinstance(prepared, QueryResponse):
-            return prepared, view
-        if is_read and not prepared.program.read_only:
-            raise NotReadOnly
-        return self._evaluate(query, prepared, view, budget, context), view
-
-    def _schema(
-        self, request: SchemaRequest, view: View, budget: Budget, context: Context
-    ) -> QueryResponse:
-        """Handle a schema API request. The response's `stats` report whether the schema changed.
-
-        On the event loop, an action that may be slow raises `OverBudget`, so a worker runs it.
-        """
-        if budget.steps_max <= STEPS_ON_LOOP and request.action not in ("keys", "cluster"):
+        if kind.admin_only is not None and context.role != "admin":
+            response = forbidden_response(kind.admin_only, view.schema.version)
+        elif kind.needs_worker and budget.steps_max <= STEPS_ON_LOOP:
             raise OverBudget
-        version = view.schema.version
-        try:
-            response = handle_schema_request(
-                request, view, context, compiler_of(view.schema), budget.steps_max
+        else:
+            response = HANDLERS[type(kind)](
+                kind,
+                Evaluation(query, view, context, budget, self.programs, is_read, cached_changes),
             )
-        except Forbidden as error:
-            response = SchemaResponse(error.http_status, {"message": str(error)})
-        except QueryError as error:
-            response = SchemaResponse(error.http_status, {"message": schema_error_message(error)})
-        changed = _json({"changed": response.changed})
-        return QueryResponse(response.status, _json(response.body), "", 0, version, changed)
-
-    def _evaluate(
-        self,
-        query: Query,
-        prepared: PreparedQuery,
-        view: QueryView,
-        budget: Budget,
-        context: Context,
-    ) -> QueryResponse:
-        """Type check a prepared query if required, and evaluate it. An FQL error is a response.
-
-        The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
-        """
-        text, schema = prepared.text, view.schema
-        verdict: TypeCheckResult | QueryResponse = _UNCHECKED
-        if context.typechecked if query.typecheck_unspecified else query.typecheck:
-            sees_schema = context.sees_schema
-            verdict = self.programs.check_types(prepared, schema, budget, sees_schema=sees_schema)
-        if isinstance(verdict, QueryResponse):
-            return verdict
-        sees_functions = context.role in SERVER_ROLES
-        try:
-            outcome = run(
-                prepared.program,
-                prepared.values,
-                view,
-                context,
-                budget,
-                prepared.arguments,
-                explain=query.explain,
-            )
-            data = encode_result(outcome.result, prepared.format, budget.check_text)
-        except QueryError as error:
-            summary_text = summarize_error(
-                error, text, schema, include_stored=sees_functions, check_time=budget.check_time
-            )
-            cost = error.stats
-            stats = None if cost is None else response_stats(cost, has_failed=True)
-            response = error_response(
-                error,
-                summary_text,
-                prepared.format,
-                schema.version,
-                stats,
-                check_text=budget.check_text,
-            )
-            if cost is not None and cost.plan:
-                response = msgspec.structs.replace(response, plan=cost.plan)
-            return with_denial(response, query, view, error.denied)
-        summary_text = summarize_log(
-            outcome.log, text, schema, include_stored=sees_functions, check_time=budget.check_time
-        )
-        stats = response_stats(outcome.stats, has_failed=False)
-        if warnings := verdict.warnings:
-            summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
-        return QueryResponse(
-            200,
-            data,
-            summary_text,
-            0,
-            schema.version,
-            _json(stats),
-            verdict.static_type,
-            plan=outcome.stats.plan,
-        )
+        if kind.denied_action and response.http_status == Forbidden.http_status:
+            response = with_denial(response, query, view, kind.denied_action)
+        return response, view
 
 
 def _computer(schema: Schema) -> Compute:

@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from faunadb.errors import Forbidden, QueryError
+from faunadb.errors import QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.documents.identities import identity_exists
 from faunadb.fql.fsl.files import current_files
@@ -57,14 +57,9 @@ _json = msgspec.json.Encoder().encode
 
 
 def export_response(
-    query: Query, view: QueryView, context: Context, budget: Budget
+    request: ExportRequest, query: Query, view: QueryView, context: Context, budget: Budget
 ) -> QueryResponse:
-    """Return an `ExportStart`, the lines of a page, or an error. Only a worker may call it."""
-    request = query.export
-    assert request is not None
-    if context.role != "admin":
-        message = "An export contains roles and password hashes, so it requires an admin secret."
-        return _error(Forbidden.http_status, Forbidden.code, message)
+    """Return an `ExportStart`, the lines of a page, or an error. The caller must be an admin."""
     ts = view.snapshot_ts if request.snapshot is None else request.snapshot.ts
     signed = b"export/%d/%d/%b" % (view.schema.scope, ts, context.incarnation)
     origin = hmac.digest(context.cursor_key, signed, "sha256").hex()[:32]

@@ -61,7 +61,6 @@ from faunadb.store.transaction import QueryView
 
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # a page ends at this size; its last event may exceed it
 STREAM_PAGE_BYTES_MAX = 256 * 1024  # a stream checks for backpressure after this many bytes
-DEADLINE_FRACTION = 0.95  # a page ends after this fraction of the request's timeout
 
 CHANGE_STEPS = 150  # the budget for reading a document twice and encoding one event
 

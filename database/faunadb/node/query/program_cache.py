@@ -37,7 +37,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.responses import error_response
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql, RequestKind
 
 PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point
 PREPARED_BYTES_MAX = 16 * 1024 * 1024
@@ -91,7 +91,7 @@ class ProgramCache:
 
     def prepare(
         self,
-        query: Query,
+        query: Fql,
         schema: Schema,
         budget: Budget,
         *,
@@ -158,9 +158,7 @@ class ProgramCache:
         self._programs.clear()
         self._prepared.clear()
 
-    def _prepare(
-        self, query: Query, schema: Schema, budget: Budget
-    ) -> PreparedQuery | QueryResponse:
+    def _prepare(self, query: Fql, schema: Schema, budget: Budget) -> PreparedQuery | QueryResponse:
         form, text = _FORMATS[query.format], ""
         try:
             request = decode_request(query.body, form)
@@ -213,6 +211,6 @@ def _check_types(
     return TypeCheckResult(checked.type, tuple(limit_output(rendered)))
 
 
-def is_large(query: Query) -> bool:
-    """Return whether the query's body is too large to decode on the event loop."""
-    return len(query.body) > BODY_BYTES_ON_LOOP_MAX
+def is_large(kind: RequestKind) -> bool:
+    """Return whether a request's body is too large to decode on the event loop."""
+    return len(kind.body) > BODY_BYTES_ON_LOOP_MAX

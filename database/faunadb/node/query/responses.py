@@ -2,7 +2,7 @@
 
 import msgspec
 
-from faunadb.errors import QueryError, Unauthorized
+from faunadb.errors import Forbidden, QueryError, Unauthorized
 from faunadb.fql import evaluate
 from faunadb.fql.wire.plans import Access
 from faunadb.fql.wire.tagged import CheckText, Format, encode_error, fill_transaction_time
@@ -65,6 +65,12 @@ def unauthorized_response(error: Unauthorized) -> QueryResponse:
     """Return the response for a failed authentication."""
     body = _json({"code": error.code, "message": str(error)})
     return QueryResponse(error.http_status, body, "", 0, 0)
+
+
+def forbidden_response(message: str, schema_version: int) -> QueryResponse:
+    """Return the response to a caller whose role does not allow its kind of request."""
+    data = msgspec.json.encode({"code": Forbidden.code, "message": message})
+    return QueryResponse(Forbidden.http_status, data, "", 0, schema_version)
 
 
 def fill_txn_time(response: QueryResponse, ts: int) -> QueryResponse:

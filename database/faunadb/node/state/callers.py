@@ -19,7 +19,7 @@ from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader
-from faunadb.node.requests import Caller, NotReadOnly, Query
+from faunadb.node.requests import Caller, Fql, NotReadOnly, Query
 from faunadb.node.state.applied import AppliedState
 from faunadb.node.tenants.tenant import ROOT_TENANT, UNVERIFIED, Tenant
 from faunadb.ports import Clock
@@ -42,7 +42,7 @@ class Callers:
                 reader = MeteredReader(stored, self._clock.monotonic_s)
                 schema_of = partial(self._state.schema, reader, ts)
                 root = self._engine.view(reader, schema_of, ts, defer_id_to_worker)
-                entered = self._engine.enter(Query(b"", caller=caller), root, reader.budget)
+                entered = self._engine.enter(Query(Fql(b""), caller=caller), root, reader.budget)
                 return not isinstance(entered, QueryResponse)
         except OverBudget:
             pass  # The role predicates are too expensive here, so check only the secret.
@@ -133,7 +133,7 @@ def defer_id_to_leader(_: int) -> int:
 
 
 def defer_id_to_worker(_: int) -> int:
-    """Move a feed request that needs a new ID to a worker, since feeds never go to the leader."""
+    """Move a request that needs a new ID to a worker, if its kind never goes to the leader."""
     raise OverBudget
 
 

@@ -14,7 +14,7 @@ from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
 from faunadb.node.query.program_cache import is_large
@@ -22,11 +22,12 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import (
     Access,
     Cancel,
+    FeedRequest,
+    Fql,
     NotReadOnly,
     Outcome,
     Query,
     Read,
-    access_of,
     tenant_path,
 )
 from faunadb.node.state.applied import AppliedState
@@ -79,8 +80,6 @@ class LocalReads:
 
     def is_read_only(self, query: Query) -> bool:
         """Return whether the query is known not to write. Raises `InvalidRequest`."""
-        if query.is_import or query.is_bulk:
-            return False
         database = self._callers.tenant_of(query.caller).database
         schema = None if database is None else self._state.schemas.cached_latest(database)
         if schema is not None:
@@ -111,7 +110,7 @@ class LocalReads:
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> Cancel:
         """Serve a feed request as of the last locally applied transaction, without a read point."""
-        assert query.feed is not None, "only feed requests may skip the read point"
+        assert isinstance(query.kind, FeedRequest), "only feed requests may skip the read point"
         query = self._callers.with_tenant(query)
 
         def on_outcome(outcome: Outcome | NotReadOnly) -> None:
@@ -136,14 +135,15 @@ class LocalReads:
         return found
 
     def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
-        if (access := access_of(query)) is not Access.UNKNOWN:
-            return access is Access.READ
-        if is_large(query):
-            check_nesting(query.body)
+        kind = query.kind
+        if not isinstance(kind, Fql):
+            return kind.access is Access.READ
+        if is_large(kind):
+            check_nesting(kind.body)
             return False
         budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
         try:
-            prepared = self._engine.programs.prepare(query, schema, budget)
+            prepared = self._engine.programs.prepare(kind, schema, budget)
         except OverBudget:
             return False  # too long to compile here, so the leader passes it to a worker
         return isinstance(prepared, QueryResponse) or prepared.program.read_only
@@ -153,7 +153,7 @@ class LocalReads:
 
         It may have run out before it was compiled, and a worker discards the writes of a read.
         """
-        if access_of(query) is Access.READ:
+        if query.kind.access is Access.READ:
             return True
         try:
             schema = self._callers.schema_at(query.caller, ts)
@@ -196,7 +196,7 @@ class LocalReads:
 
     def _fits(self, query: Query, outcome: Outcome | NotReadOnly) -> bool:
         """Return whether there is memory for a response. Streams have their own backpressure."""
-        if not isinstance(outcome, QueryResponse) or (query.feed and query.feed.stream):
+        if not isinstance(outcome, QueryResponse) or query.kind.has_backpressure:
             return True
         return self._memory.fits_result(query.tenant.path, len(outcome.data))
 
@@ -215,20 +215,15 @@ class LocalReads:
     def _read(self, stored: Reader, query: Query, ts: int) -> QueryResponse:
         reader = MeteredReader(stored, self._clock.monotonic_s)
         schema_of = partial(self._state.schema, reader, ts)
-        if query.feed is not None:
-            params = EvaluationParams(
-                ts, reader.budget, defer_id_to_worker, self._state.cached_changes
-            )
-            return self._engine.feed(query, schema_of, reader, params)
+        kind = query.kind
+        defer_id = defer_id_to_worker if kind.access is Access.READ else defer_id_to_leader
         try:
             dead = self._state.dead_ranges
-            root = self._engine.view(
-                reader, schema_of, ts, defer_id_to_leader, known_dead=dead.at(ts)
-            )
-            response = self._engine.read(query, root, reader.budget)
+            root = self._engine.view(reader, schema_of, ts, defer_id, known_dead=dead.at(ts))
+            response = self._engine.read(query, root, reader.budget, self._state.cached_changes)
             if root.found_dead:
                 dead.add(root.found_dead, ts)
         except INTERNAL_ERRORS as error:
             self._engine.on_internal_error(error)
             response = INTERNAL_ERROR_RESPONSE
-        return fill_txn_time(response, ts)
+        return fill_txn_time(response, ts) if kind.has_txn_time else response

@@ -14,13 +14,13 @@ from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, QueryEr
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import IndexStatus
-from faunadb.node.query.engine import EvaluationParams, QueryEngine
-from faunadb.node.query.feeds import DEADLINE_FRACTION
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.node.requests import Evaluated, Query
+from faunadb.node.requests import Evaluated, IndexBuild, Query
 from faunadb.node.workers.protocol import Job, JobResult
 from faunadb.ports import Clock
+from faunadb.store.catalog.index_builds import BuildStep
 from faunadb.store.history.mvcc_gc import QUERY_US_MAX
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import Reader
@@ -33,9 +33,7 @@ from faunadb.text import shortened
 
 RESULT_BYTES_MAX = 32 * 1024 * 1024  # of a read; the member copies it several times
 SUMMARY_CHARS_MAX = 4 * 1024 * 1024  # A character can take four bytes in the member, six in JSON.
-BUILD_STEP_S = 0.05  # A step of an index build then ends with its current document.
-BULK_BATCH_S = 0.5  # So does a batch of a bulk change, for which other writes may be waiting.
-# The response of such a step is the status of its index.
+# The response of a step of an index build is the status of its index.
 BUILD_CONTINUES, BUILD_FAILED = IndexStatus.BUILDING.encode(), IndexStatus.FAILED.encode()
 JobDone = Callable[[JobResult | FaunaError], None]
 
@@ -97,8 +95,7 @@ class Workers(ABC):
                 if dead_ranges is not None:
                     dead_ranges.add(outcome.dead_ranges, ts)
                 response = outcome.response
-                is_final = query.feed is not None or query.export is not None  # and may be binary
-                done(response if is_final else fill_txn_time(response, ts))
+                done(fill_txn_time(response, ts) if query.kind.has_txn_time else response)
 
         self.submit(query, ts, 0, deadline_s, on_result)
 
@@ -134,13 +131,13 @@ def evaluate_job(
     The response still has placeholders for the transaction time. Raises `MemoryError`, and
     `Corrupt`, which must stop the member.
     """
-    end_s = clock.monotonic_s() + _slice_s(job.query)
+    end_s = clock.monotonic_s() + job.query.kind.slice_s(job.query.timeout_ms / 1000)
     budget = Budget(STEPS_IN_WORKER, deep=True, is_late=lambda: clock.monotonic_s() >= end_s)
-    params = EvaluationParams(job.ts, budget, ids.generate)
     try:
         check_snapshot_is_kept(read_metadata(reader), job.ts)
         evaluate = _evaluate_write if job.term else _evaluate_read
-        return _with_short_summary(evaluate(job, reader, engine, schemas, params))
+        result = evaluate(job, reader, budget, engine=engine, schemas=schemas, ids=ids)
+        return _with_short_summary(result)
     except OverBudget as over:
         return InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
     except FaunaError as error:
@@ -160,15 +157,6 @@ def check_snapshot_is_kept(record: StateMetadata, ts: int) -> None:
         )
 
 
-def _slice_s(query: Query) -> float:
-    """Return the time after which a query ends with the part of its work that it has done."""
-    if query.build:
-        return BUILD_STEP_S
-    if query.is_bulk:
-        return min(BULK_BATCH_S, query.timeout_ms / 1000 / 4)  # A conflict repeats the batch.
-    return query.timeout_ms / 1000 * DEADLINE_FRACTION
-
-
 def _with_short_summary(result: JobResult) -> JobResult:
     """Cut off the summary, whose length a query chooses, before the member has to decode it."""
     response = result.response
@@ -180,7 +168,13 @@ def _with_short_summary(result: JobResult) -> JobResult:
 
 
 def _evaluate_write(
-    job: Job, reader: Reader, engine: QueryEngine, schemas: SchemaCache, params: EvaluationParams
+    job: Job,
+    reader: Reader,
+    budget: Budget,
+    *,
+    engine: QueryEngine,
+    schemas: SchemaCache,
+    ids: IdSource,
 ) -> JobResult:
     """Evaluate a write against a stored state that may be behind the tip.
 
@@ -190,11 +184,13 @@ def _evaluate_write(
     record = read_metadata(reader)
     ts = job.ts if job.is_pinned else record.write_snapshot_ts(job.ts)
     schema_of = partial(schemas.at, reader, ts=ts)
-    root = engine.view(reader, schema_of, ts, params.generate_id, record.last_ts)
-    if job.query.build is not None:
-        return _evaluate_build_step(job, root, record.applied, engine, params)
+    root = engine.view(reader, schema_of, ts, ids.generate, record.last_ts)
+    if isinstance(job.query.kind, IndexBuild):
+        return _evaluate_build_step(
+            job, job.query.kind.step, root, budget, base=record.applied, engine=engine
+        )
     response, effects = engine.execute_with_effects(
-        job.query, root, params.budget, record.applied, job.term
+        job.query, root, budget, record.applied, job.term
     )
     if job.is_pinned:  # It has not seen its whole base, so it must fail validation.
         effects = msgspec.structs.replace(effects, leader_term=0, dead_ranges=())
@@ -202,11 +198,16 @@ def _evaluate_write(
 
 
 def _evaluate_build_step(
-    job: Job, root: QueryView, base: tuple[int, int], engine: QueryEngine, params: EvaluationParams
+    job: Job,
+    step: BuildStep,
+    root: QueryView,
+    budget: Budget,
+    *,
+    base: tuple[int, int],
+    engine: QueryEngine,
 ) -> JobResult:
-    assert job.query.build is not None
     try:
-        view, status = root.catalog.advance_index_build(job.query.build, params.budget.is_late)
+        view, status = root.catalog.advance_index_build(step, budget.is_late)
         effects = view.effects(base, job.term)
     except QueryError as error:  # The step's own record does not fit in the transaction.
         raise InvalidRequest(str(error)) from None
@@ -219,14 +220,18 @@ def _evaluate_build_step(
 
 
 def _evaluate_read(
-    job: Job, reader: Reader, engine: QueryEngine, schemas: SchemaCache, params: EvaluationParams
+    job: Job,
+    reader: Reader,
+    budget: Budget,
+    *,
+    engine: QueryEngine,
+    schemas: SchemaCache,
+    ids: IdSource,
 ) -> JobResult:
     schema_of = partial(schemas.at, reader, ts=job.ts)
-    if job.query.feed is not None:
-        return JobResult(engine.feed(job.query, schema_of, reader, params))
-    root = engine.view(reader, schema_of, job.ts, params.generate_id)
-    response, _ = engine.execute(job.query, root, params.budget)
-    if len(response.data) > RESULT_BYTES_MAX:
+    root = engine.view(reader, schema_of, job.ts, ids.generate)
+    response, _ = engine.execute(job.query, root, budget)
+    if len(response.data) > RESULT_BYTES_MAX and not job.query.kind.limits_own_size:
         raise InvalidRequest(
             f"The result has {len(response.data) >> 20} MiB, and the limit is "
             f"{RESULT_BYTES_MAX >> 20} MiB. Use a smaller page size or a projection."

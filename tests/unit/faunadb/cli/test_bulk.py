@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from fauna_plugin.__main__ import commands
 from fauna_plugin.client_commands import bulk
 from faunadb.fql.runtime.budget import Budget
-from faunadb.node.requests import Query
+from faunadb.node.requests import Bulk, Fql, Query
 from faunadb.store.writes import buffer
 from support.fql import engine_store
 from support.fql.engine_store import EngineStore, caller_of
@@ -44,7 +44,8 @@ class Server:
             return self.refusal
         typecheck = request.headers["x-typecheck"] == "true"
         caller = caller_of(self.who)
-        query = Query(request.content, "simple", caller, typecheck=typecheck, is_bulk=is_bulk)
+        kind = Bulk(request.content) if is_bulk else Fql(request.content, "simple", typecheck)
+        query = Query(kind, caller=caller)
         answer = self.store.respond(query, commit=True)
         data = json.loads(answer.data)
         content = data if answer.http_status < 300 else {"error": data, "summary": answer.summary}

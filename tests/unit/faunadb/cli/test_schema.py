@@ -15,7 +15,7 @@ from faunadb.api.endpoints.schema import parse_schema_request, schema_response
 from faunadb.cli.schema import actions
 from faunadb.fql.schema_api import endpoints
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.requests import Query
+from faunadb.node.requests import Query, SchemaCall
 from faunadb.store.catalog import definitions
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import InProcess
@@ -51,7 +51,7 @@ class Server:
         )
         if parsed.writes:
             self.writes.append("stage" if parsed.staged else parsed.action)
-        query = Query(b"", caller=caller_of(self.who), schema=parsed)
+        query = Query(SchemaCall(parsed), caller=caller_of(self.who))
         outcome = self.store.respond(query, commit=parsed.writes)
         response = schema_response(parsed, outcome)
         return httpx.Response(response.status, content=response.body)

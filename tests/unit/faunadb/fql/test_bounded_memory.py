@@ -29,11 +29,12 @@ from faunadb.fql.syntax import nodes
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import QueryResponse
 from faunadb.model.values import Uuid
-from faunadb.node.query.engine import EvaluationParams
+from faunadb.node.query.handlers import Evaluation, _run_prepared
 from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
 from faunadb.node.query.program_cache import PreparedQuery
 from faunadb.node.requests import Caller, FeedRequest, Query
 from support.fql.engine_store import EngineStore, caller_of
+from support.fql.requests import fql_query
 
 ALLOCATED_BYTES_MAX = 6 * 1024 * 1024
 CPU_S_MAX = 2.0  # It detects exponential work. Tracing makes evaluation up to ten times slower.
@@ -168,7 +169,9 @@ def excess(action: Callable[[], object], steps: int = STEPS_ON_LOOP) -> str:
 
 
 def request(text: str, form: str = "tagged", who: str = "admin", **options: Any) -> Query:
-    return Query(json.dumps({"query": text}).encode(), form, caller_of(who), **options)
+    return fql_query(
+        json.dumps({"query": text}).encode(), format=form, caller=caller_of(who), **options
+    )
 
 
 def evaluation(
@@ -178,7 +181,9 @@ def evaluation(
     arguments = {name: value for name, value in ARGUMENTS.items() if name in text}
     program = compile_query(text, view.schema, tuple(arguments))
     prepared = PreparedQuery(text, program, (), arguments, Format(form))
-    return partial(store.engine._evaluate, request(text, form), prepared, view, budget, Context())
+    query, programs = request(text, form), store.engine.programs
+    state = Evaluation(query, view, Context(), budget, programs, is_read=False, cached_changes=None)
+    return partial(_run_prepared, query.kind, prepared, state)
 
 
 def excesses(
@@ -344,10 +349,9 @@ def test_role_predicate_is_bounded(store: EngineStore) -> None:
 def test_event_source_is_bounded(store: EngineStore, function: str) -> None:
     token = store.data(f"Large.all().map({function}).eventSource()")
     store.data("Large(1).update({ n: 1 }).id")
-    query = Query(b"", caller=Caller("admin"), feed=FeedRequest(token, 16))
+    query = Query(FeedRequest(token, 16), caller=Caller("admin"))
     with on_loop(store) as (view, reader):
-        params = EvaluationParams(view.snapshot_ts, reader.budget, lambda _: 0)
-        feed = partial(store.engine.feed, query, lambda _: view.schema, reader, params)
+        feed = partial(store.engine.read, query, view, reader.budget)
         assert "" == excess(feed)
 
 

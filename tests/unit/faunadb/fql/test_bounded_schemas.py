@@ -14,7 +14,7 @@ import pytest
 
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.node.query.metered_reader import MeteredReader
-from faunadb.node.requests import Caller, Query
+from faunadb.node.requests import Caller, Fql, Query
 from faunadb.store.schema import load_schema
 from support.fql.engine_store import EngineStore
 
@@ -40,7 +40,9 @@ def run_on_loop(store: EngineStore, text: str, **arguments: Any) -> tuple[str, i
         view = store.engine.view(reader, schema_of, ts, store.world.ids.generate)
         tracemalloc.start()
         try:
-            store.engine.execute(Query(body, "simple", Caller("admin")), view, reader.budget)
+            store.engine.execute(
+                Query(Fql(body, "simple"), caller=Caller("admin")), view, reader.budget
+            )
         except OverBudget:
             return "worker", tracemalloc.get_traced_memory()[1]
         else:

@@ -116,10 +116,7 @@ def test_typechecked_setting_is_the_inherited_default(
     run_query(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
     run_query(host, "secret:a:admin", 'Database.create({ name: "b" }).name')
     run_query(host, "secret:a:admin", 'Database.create({ name: "c", typechecked: false }).name')
-    request = query("1 + 2", caller=AUTHENTICATOR.caller(f"Bearer {secret}"))
-    request = msgspec.structs.replace(
-        request, typecheck=typecheck is True, typecheck_unspecified=typecheck is None
-    )
+    request = query("1 + 2", caller=AUTHENTICATOR.caller(f"Bearer {secret}"), typecheck=typecheck)
     responses = host.submit(request)
     host.cluster.pump()
     (response,) = responses
@@ -214,9 +211,7 @@ def test_event_source_is_limited_to_its_database() -> None:
     def events(secret: str) -> Any:
         responses: list[Any] = []
         caller = AUTHENTICATOR.caller(f"Bearer {secret}")
-        host.member.reads.read_here(
-            Query(b"", caller=caller, feed=FeedRequest(token, 16)), responses.append
-        )
+        host.member.reads.read_here(Query(FeedRequest(token, 16), caller=caller), responses.append)
         (response,) = responses
         if not isinstance(response, QueryResponse):
             return type(response)

@@ -181,7 +181,7 @@ def test_expensive_indexed_field_is_computed_only_in_workers(one: Host, words: s
     source = one.data("C.byWord('b').map(.id).eventSource()")
     in_worker(query(f"C(1)!.update({{ text: '{text}b' }}).id"))
     assert 1 == one.data("C.byWord('b').count()")
-    assert "'add'" in str(in_worker(Query(b"", feed=FeedRequest(str(source), 16))))
+    assert "'add'" in str(in_worker(Query(FeedRequest(str(source), 16))))
     in_worker(query("C(1)!.delete()"))
     assert 0 == one.data("C.byWord('a').count()")
 

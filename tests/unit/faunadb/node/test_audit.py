@@ -16,7 +16,7 @@ from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.limits import NAME_CHARACTERS_MAX
 from faunadb.node.audit import audit_entries
 from faunadb.node.query import audit_record
-from faunadb.node.requests import Caller, Query
+from faunadb.node.requests import Caller, Import, Query, SchemaCall
 from faunadb.raft.entries import Entry
 from faunadb.server.monitoring import audit_log
 from faunadb.server.process.log import Logger
@@ -148,8 +148,8 @@ def test_denied_changes_are_counted_with_their_actor(audited: Audited) -> None:
         query("Token.create({ document: A(1) })"),
         query("Credential(1)!.update({ password: 'x' })"),
         query("A.definition.delete()"),
-        Query(b"", schema=SchemaRequest("update")),
-        Query(b"", is_import=True),
+        Query(SchemaCall(SchemaRequest("update"))),
+        Query(Import(b"")),
         query("A.create({})"),
     ]
     lines: list[dict[str, Any]] = []
@@ -206,7 +206,7 @@ def test_actor_of_a_jwt_is_its_issuer_and_subject(audited: Audited) -> None:
 def test_schema_api_is_reported(audited: Audited) -> None:
     def send(action: str, text: str = "", *, staged: bool = False) -> list[str]:
         files = (("main.fsl", text),) if text else ()
-        outcome = audited.submit(Query(b"", schema=SchemaRequest(action, files, staged=staged)))
+        outcome = audited.submit(Query(SchemaCall(SchemaRequest(action, files, staged=staged))))
         assert [200] == statuses([outcome]), outcome
         return audited.take_names()
 

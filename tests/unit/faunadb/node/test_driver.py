@@ -5,7 +5,7 @@ import asyncio
 from faunadb.errors import TooManyPending
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import TICK_S
-from faunadb.node.requests import Outcome, Query
+from faunadb.node.requests import Fql, Outcome, Query
 from faunadb.server.process.system import SystemClock
 from support.node.cluster import Cluster, reraise
 from support.raft.cluster import own_term_committed
@@ -18,10 +18,10 @@ def test_stopped_driver_rejects_pending_and_new_queries() -> None:
         host = Cluster(3).hosts[2]
         node = MemberDriver(host.member, host.clock, fatal=lambda _: None)
         responses: list[Outcome] = []
-        node.submit(Query(b'{"query": "1"}'), responses.append)
+        node.submit(Query(Fql(b'{"query": "1"}')), responses.append)
         assert not responses, "there is no leader yet"
         node.stop()
-        node.submit(Query(b'{"query": "1"}'), responses.append)
+        node.submit(Query(Fql(b'{"query": "1"}')), responses.append)
         return responses
 
     responses = asyncio.run(run())

@@ -3,7 +3,7 @@
 import json
 
 from faunadb.errors import TooManyPending
-from faunadb.node.requests import Query
+from faunadb.node.requests import Import, Query
 from support.importing import TS, tagged
 from support.node import Cluster, Host
 from support.node.helpers import SECONDS
@@ -11,7 +11,7 @@ from support.node.helpers import SECONDS
 
 def batch(*records, origin="snapshot"):
     header = {"action": "documents", "collection": "A", "key": "", "origin": origin}
-    return Query("\n".join(map(json.dumps, [header, *records])).encode(), is_import=True)
+    return Query(Import("\n".join(map(json.dumps, [header, *records])).encode()))
 
 
 def run_concurrently(cluster, leader, host, queries):

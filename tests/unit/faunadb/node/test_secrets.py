@@ -10,7 +10,7 @@ import pytest
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.credentials import decode_secret, key_secret
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Caller
+from faunadb.node.requests import Caller, Fql
 from support.node import Cluster, Host
 from support.node.cluster import query
 
@@ -89,13 +89,13 @@ def test_wrong_secret_is_unauthorized_for_any_body(three: Cluster) -> None:
     for host in three.hosts:
         for text in ("1", "A.create({})", "let x = ", "1 + " * 30_000 + "1"):
             assert (401, "unauthorized") == execute(host, as_key(WRONG_SECRET, text))
-        assert (401, "unauthorized") == execute(host, as_key(WRONG_SECRET, "1", body=b"{"))
+        assert (401, "unauthorized") == execute(host, as_key(WRONG_SECRET, "1", kind=Fql(b"{")))
 
 
 def test_valid_secret_with_invalid_body_is_invalid_request(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
-    assert InvalidRequest is execute(leader, as_key(secret, "1", body=b"{"))
+    assert InvalidRequest is execute(leader, as_key(secret, "1", kind=Fql(b"{")))
 
 
 def test_worker_enforces_callers_privileges(three: Cluster) -> None:

@@ -85,7 +85,7 @@ def test_only_the_running_queries_of_the_revoked_secret_are_cancelled(server: Se
 
         set_root_secrets(server, "new")
 
-        assert [old] == [query.body for query in server.database.cancelled]
+        assert [old] == [query.kind.body for query in server.database.cancelled]
         server.release_held()
 
 

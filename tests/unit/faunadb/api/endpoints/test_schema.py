@@ -202,7 +202,7 @@ def test_schema_request_is_submitted_with_its_caller(server: ServerThread) -> No
     response = httpx.get(url, headers={"authorization": "Bearer secret:server"})
     assert {"version": 5, "files": []} == response.json()
     (query,) = server.database.queries
-    assert (SchemaRequest("files"), "server") == (query.schema, query.caller.role)
+    assert (SchemaRequest("files"), "server") == (query.kind.request, query.caller.role)
     assert 401 == httpx.get(url).status_code
 
 

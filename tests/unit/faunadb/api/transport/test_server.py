@@ -72,7 +72,7 @@ def test_official_driver_works_over_both_protocols(server: ServerThread, http2: 
         client.query(fql("1"))
 
     assert [0, 1_700_000_000_000_001] == [query.last_txn_ts for query in server.database.queries]
-    assert {"tagged"} == {query.format for query in server.database.queries}
+    assert {"tagged"} == {query.kind.format for query in server.database.queries}
 
 
 def test_wrong_secret_and_untagged_value_are_rejected(server: ServerThread) -> None:

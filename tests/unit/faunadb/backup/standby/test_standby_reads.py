@@ -128,7 +128,7 @@ def test_open_stream_loses_access_when_its_key_expires(
     secret = east.leader.data(f'Key.create({{role: "server", ttl: {IN_A_MINUTE}}}).secret')
     catch_up(east, west)
     feed = FeedRequest(event_source(west), 1, stream=True, changes=())
-    status_check = Query(b"", caller=Caller("", claim=decode_secret(secret)), feed=feed)
+    status_check = Query(feed, caller=Caller("", claim=decode_secret(secret)))
     outcomes: list[Any] = []
 
     for _ in range(2):
@@ -193,7 +193,7 @@ def test_stream_fails_rather_than_misreport_a_change_whose_history_was_removed(
     outcomes: list[Outcome] = []
 
     feed = FeedRequest(token, 1, stream=True, changes=((ts, 0, 1),))
-    west.leader.member.reads.read_here(Query(b"", feed=feed), outcomes.append)
+    west.leader.member.reads.read_here(Query(feed), outcomes.append)
 
     page: Any = value(outcomes[0])
     assert ["stream_overflow"] == [event.get("error", {}).get("code") for event in page["events"]]

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from faunadb.fql.schema_api.endpoints import SchemaRequest
-from faunadb.node.requests import FeedRequest, Query
+from faunadb.node.requests import FeedRequest, Fql, Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.importing import tagged
 
@@ -68,7 +68,7 @@ def _store() -> EngineStore:
 
 def plan_of(store: EngineStore, query: Any, who: str = "admin") -> str:
     body = json.dumps({"query": query, "arguments": {"argument": "X"}}).encode()
-    response = store.respond(Query(body, caller=caller_of(who), hints=True), commit=False)
+    response = store.respond(Query(Fql(body, hints=True), caller=caller_of(who)), commit=False)
     assert response.http_status == 200, response
     return response.plan
 

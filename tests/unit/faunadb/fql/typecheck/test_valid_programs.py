@@ -11,7 +11,7 @@ import pytest
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.node.query import program_cache
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql, Query
 from support.fql.engine_store import EngineStore, caller_of
 from support.fql.typed_library import ADMIN, library
 
@@ -200,7 +200,7 @@ def test_masking_of_literals_changes_no_response(monkeypatch: pytest.MonkeyPatch
     def outcomes() -> list[tuple[str, str]]:
         store, caller = library(), caller_of(ADMIN)
         bodies = (json.dumps({"query": text}).encode() for text in texts)
-        queries = (Query(body, caller=caller, typecheck=True) for body in bodies)
+        queries = (Query(Fql(body, typecheck=True), caller=caller) for body in bodies)
         responses = (store.respond(query, commit=False) for query in queries)
         return [(response.static_type, response.summary) for response in responses]
 

@@ -29,7 +29,7 @@ from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
 from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, UNCOMMITTED_BYTES_MAX, Leader
 from faunadb.node.leader.reservations import ReservationCounts
-from faunadb.node.requests import Evaluated, NotLeader, Outcome, Query, Write
+from faunadb.node.requests import Evaluated, Fql, NotLeader, Outcome, Query, Write
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.ports import SpaceVerdict, WriteCost
 from faunadb.raft.entries import EntryId, Index, Term
@@ -42,7 +42,7 @@ BASE = 10  # log length at the start of the leadership
 OK, FAILED = QueryResponse(200, b"1", "", 0, 0), QueryResponse(400, b"{}", "", 0, 0)
 NO_WRITES = Effects((3, BASE), 3, 0, ReadSet())
 WRITE = msgspec.structs.replace(NO_WRITES, writes=((b"k", b"\x01v"),))
-QUERY = Query(b"{}", timeout_ms=10_000)
+QUERY = Query(Fql(b"{}"), timeout_ms=10_000)
 
 
 class FakeTip:

@@ -11,7 +11,7 @@ from faunadb.errors import Contended, DeadlineExceeded, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import reservations
 from faunadb.node.leader.reservations import RESERVATION_S_MAX, RESERVATION_S_MIN
-from faunadb.node.requests import Caller, Outcome, Query
+from faunadb.node.requests import Caller, Import, Outcome, Query
 from support.importing import tagged
 from support.node import Cluster, Host
 from support.node.cluster import query
@@ -147,7 +147,7 @@ def test_import_waits_like_any_other_write(leader: Host) -> None:
     deliver = leader.workers.evaluate()
     header = {"action": "documents", "collection": "Job", "key": "k", "origin": "snapshot"}
     body = "\n".join(map(json.dumps, [header, tagged("Job", 8)])).encode()
-    imported = leader.submit(Query(body, is_import=True))
+    imported = leader.submit(Query(Import(body)))
     leader.cluster.pump()
     while leader.workers.jobs:
         finish_job(leader)

@@ -12,7 +12,7 @@ from faunadb.fql.auth.credentials import decode_secret, key_secret
 from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.caller_cache import CallerCache
-from faunadb.node.requests import Caller, Query
+from faunadb.node.requests import Caller, Fql, Query
 from faunadb.store.transaction import QueryView
 from fuzz.fql_programs.database import Database
 from fuzz.fql_programs.expressions import ProgramGenerator
@@ -231,7 +231,7 @@ def test_revoked_token_is_unauthorized_for_any_body(leader: Host) -> None:
     leader.data("1", caller=caller)
     leader.data("Token.all().first()!.delete()")
 
-    requests = [Query(b"{", caller=caller), query("let", caller=caller)]
+    requests = [Query(Fql(b"{"), caller=caller), query("let", caller=caller)]
     outcomes = [leader.submit(request) for request in requests]
     leader.cluster.pump()
 
@@ -326,7 +326,7 @@ def transcript(seed: int, *, is_cached: bool) -> tuple[list[Any], int]:
         if not is_cached:
             engine.forget_uncommitted()
         response, view = execute(request, root, budget)
-        log.append((request.body, response, view.reads(), view.valid_before, budget.spent))
+        log.append((request.kind.body, response, view.reads(), view.valid_before, budget.spent))
         return response, view
 
     def count_hit(request: Query, root: QueryView) -> Any:

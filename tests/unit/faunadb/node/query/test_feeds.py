@@ -39,7 +39,7 @@ def token(host: Host, source: str) -> str:
 
 
 def request_feed(host: Host, request: FeedRequest, caller: Caller = ROOT) -> Outcome:
-    responses = host.submit(Query(b"", feed=request, caller=caller))
+    responses = host.submit(Query(request, caller=caller))
     host.cluster.pump()
     (response,) = responses
     return response
@@ -284,7 +284,7 @@ def test_long_history_is_read_in_worker(host: Host) -> None:
     source_token = token(host, "C.all().eventSource()")
     for start in range(100, 700, 100):
         host.data(f"Set.sequence({start}, {start + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 1000)))
+    responses = host.submit(Query(FeedRequest(source_token, 1000)))
     host.cluster.pump()
     assert [] == responses
     host.workers.evaluate()()
@@ -299,7 +299,7 @@ def test_worker_does_not_fill_the_transaction_time_into_a_binary_response(host: 
     doc_id = int.from_bytes(TIME_SENTINEL)
     host.data(f"C.create({{id: '{doc_id}'}})")
     source_token = token(host, f"Set.single(C('{doc_id}')).eventSource()")
-    query, responses = Query(b"", feed=FeedRequest(source_token, 0, stream=True)), list[Any]()
+    query, responses = Query(FeedRequest(source_token, 0, stream=True)), list[Any]()
     now_us = host.data("Time.now().toMicros()")
     host.workers.read(query, now_us, math.inf, responses.append)
     host.workers.evaluate()()
@@ -477,7 +477,7 @@ def test_later_pages_use_change_cache_instead_of_worker(host: Host) -> None:
     source_token = token(host, "C.all().eventSource()")
     for first in range(100, 4200, 100):
         host.data(f"Set.sequence({first}, {first + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 16_000)))
+    responses = host.submit(Query(FeedRequest(source_token, 16_000)))
     host.cluster.pump()
     host.workers.evaluate()()
     (response,) = responses
@@ -504,7 +504,7 @@ def test_event_mapper_can_generate_ids(host: Host) -> None:
     """The page is evaluated in a worker, because a read on the event loop cannot generate IDs."""
     source_token = token(host, "C.all().map(d => newId()).eventSource()")
     host.data("C.create({id: '5', n: 5})")
-    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 16)))
+    responses = host.submit(Query(FeedRequest(source_token, 16)))
     host.cluster.pump()
     host.workers.evaluate()()
     (response,) = responses

@@ -13,7 +13,7 @@ from faunadb.fql.runtime.budget import Budget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import Schema
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql, Query
 from faunadb.store.indexes.entries import Compute
 from faunadb.store.transaction import QueryView
 from faunadb.store.writes.effects import Effects, ReadSet
@@ -73,7 +73,9 @@ def test_members_survive_internal_error(three: Cluster, errors: list[Exception],
 
 def test_worker_reports_internal_error(three: Cluster, errors: list[Exception]) -> None:
     leader = three.leaders()[-1]
-    responses = leader.submit(Query(json.dumps({"query": f"{LONG}\nA({FAILING_ID})!"}).encode()))
+    responses = leader.submit(
+        Query(Fql(json.dumps({"query": f"{LONG}\nA({FAILING_ID})!"}).encode()))
+    )
     three.pump()
     leader.workers.evaluate()()
     three.pump()
@@ -86,7 +88,7 @@ def test_internal_error_before_compilation_is_reported(
 ) -> None:
     """The receiving member checks whether a query is read-only before it is evaluated."""
     host = three.hosts[0]
-    responses = host.submit(Query(cast("bytes", ["not bytes"])))
+    responses = host.submit(Query(Fql(cast("bytes", ["not bytes"]))))
     three.pump()
     assert_internal_error(responses[0])
     assert errors
@@ -110,7 +112,7 @@ def test_internal_error_while_collecting_effects_leaves_no_writes(errors: list[E
         view = _FailingView(
             reader, EMPTY_SCHEMA, snapshot_ts=7, generate_id=int, computer=no_computer
         )
-        query = Query(b'{"query": "Role.create({ name: \'r\' }).name"}')
+        query = Query(Fql(b'{"query": "Role.create({ name: \'r\' }).name"}'))
         response, effects = engine.execute_with_effects(query, view, Budget(10_000), (1, 2), 3)
     assert_internal_error(response)
     assert Effects((1, 2), 3, 7, ReadSet()) == effects

@@ -160,7 +160,7 @@ def transcript(seed: int, *, is_prepared: bool) -> tuple[list[Any], ProgramCache
             MEMO.clear()
         response, view = execute(query, root, budget)
         effects = view.effects(store.overlay.last, LEADER_TERM)
-        log.append((response, query.body, budget.spent, effects))
+        log.append((response, query.kind.body, budget.spent, effects))
         return response, view
 
     with pytest.MonkeyPatch.context() as patch:

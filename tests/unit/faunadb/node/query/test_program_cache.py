@@ -8,7 +8,7 @@ from faunadb.errors import InvalidRequest, OutcomeUnknown
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.program_cache import PREPARED_KEPT_MAX, PreparedQuery, ProgramCache
-from faunadb.node.requests import Query
+from faunadb.node.requests import Fql, Query
 from support.fql.schemas import EMPTY_SCHEMA
 from support.node import Cluster
 from support.node.cluster import query, reraise
@@ -25,37 +25,37 @@ def programs() -> ProgramCache:
 
 def test_second_prepare_of_same_request_is_cached(programs: ProgramCache) -> None:
     """The router adds a request ID between the two calls, but the body is the same object."""
-    query = Query(b'{"query":"1 + 1"}')
+    query = Query(Fql(b'{"query":"1 + 1"}'))
     with_attempt = msgspec.structs.replace(query, attempt=2)
 
-    first = programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
+    first = programs.prepare(query.kind, EMPTY_SCHEMA, ON_LOOP)
 
     assert isinstance(first, PreparedQuery)
-    assert first is programs.prepare(with_attempt, EMPTY_SCHEMA, ON_LOOP)
+    assert first is programs.prepare(with_attempt.kind, EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_prepared_query_cache_is_bounded(programs: ProgramCache) -> None:
     """All reads of a batch wait for their read point. Beyond the limit, an old one is evicted."""
-    queries = [Query(b'{"query":"%d"}' % n) for n in range(PREPARED_KEPT_MAX + 1)]
-    first = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in queries]
+    queries = [Query(Fql(b'{"query":"%d"}' % n)) for n in range(PREPARED_KEPT_MAX + 1)]
+    first = [programs.prepare(query.kind, EMPTY_SCHEMA, ON_LOOP) for query in queries]
 
-    again = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in reversed(queries)]
+    again = [programs.prepare(query.kind, EMPTY_SCHEMA, ON_LOOP) for query in reversed(queries)]
     kept = [a is b for a, b in zip(first, reversed(again), strict=True)]
     assert 1 == kept.count(False)
     assert kept.index(False) <= SPARED_MAX
-    assert first[-1] is not programs.prepare(queries[-1], EMPTY_SCHEMA, ON_LOOP), (
+    assert first[-1] is not programs.prepare(queries[-1].kind, EMPTY_SCHEMA, ON_LOOP), (
         "cached for one lookup"
     )
 
 
 def test_different_schema_or_format_misses_cache(programs: ProgramCache) -> None:
     """The read-only classification is valid for one schema version only."""
-    query = Query(b'{"query":"1 + 1"}')
-    first = programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
+    query = Query(Fql(b'{"query":"1 + 1"}'))
+    first = programs.prepare(query.kind, EMPTY_SCHEMA, ON_LOOP)
 
-    assert first is not programs.prepare(query, LATER_SCHEMA, ON_LOOP)
+    assert first is not programs.prepare(query.kind, LATER_SCHEMA, ON_LOOP)
     simple = programs.prepare(
-        msgspec.structs.replace(query, format="simple"), EMPTY_SCHEMA, ON_LOOP
+        msgspec.structs.replace(query.kind, format="simple"), EMPTY_SCHEMA, ON_LOOP
     )
     assert isinstance(simple, PreparedQuery)
     assert "simple" == simple.format
@@ -63,30 +63,32 @@ def test_different_schema_or_format_misses_cache(programs: ProgramCache) -> None
 
 def test_long_query_is_compiled_in_worker(programs: ProgramCache) -> None:
     """Compiling it would block the event loop for about 100 ms."""
-    query = Query(b'{"query":"[%s]"}' % b",".join([b"1"] * 10_000))
+    query = Query(Fql(b'{"query":"[%s]"}' % b",".join([b"1"] * 10_000)))
 
     with pytest.raises(OverBudget):
-        programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
-    assert isinstance(programs.prepare(query, EMPTY_SCHEMA, Budget(STEPS_IN_WORKER)), PreparedQuery)
+        programs.prepare(query.kind, EMPTY_SCHEMA, ON_LOOP)
+    assert isinstance(
+        programs.prepare(query.kind, EMPTY_SCHEMA, Budget(STEPS_IN_WORKER)), PreparedQuery
+    )
 
 
 def test_equal_bodies_of_different_requests_are_prepared_separately(programs: ProgramCache) -> None:
     """The cache compares bodies by identity."""
     body = '{"query":"1 + 1"}'
-    first = programs.prepare(Query(body.encode()), EMPTY_SCHEMA, ON_LOOP)
+    first = programs.prepare(Fql(body.encode()), EMPTY_SCHEMA, ON_LOOP)
 
-    assert first is not programs.prepare(Query(body.encode()), EMPTY_SCHEMA, ON_LOOP)
+    assert first is not programs.prepare(Fql(body.encode()), EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_compile_error_is_response_with_location(programs: ProgramCache) -> None:
     """A body that is not a valid request raises `InvalidRequest` instead."""
-    response = programs.prepare(Query(b'{"query":"let x = "}'), EMPTY_SCHEMA, ON_LOOP)
+    response = programs.prepare(Fql(b'{"query":"let x = "}'), EMPTY_SCHEMA, ON_LOOP)
 
     assert isinstance(response, QueryResponse)
     assert 400 == response.http_status
     assert "at *query*:1:8" in response.summary
     with pytest.raises(InvalidRequest):
-        programs.prepare(Query(b"{"), EMPTY_SCHEMA, ON_LOOP)
+        programs.prepare(Fql(b"{"), EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_programs_of_uncommitted_schema_are_evicted(three: Cluster) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
 from faunadb.model.codec import QueryResponse
-from faunadb.node.requests import Outcome, Query, Read, Write
+from faunadb.node.requests import Fql, Outcome, Query, Read, Write
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded, ReadPointRequest
 from faunadb.node.routing.router import RESEND_DELAY_S, PointDone, Router
@@ -81,7 +81,7 @@ def make_router(
     )
 
     def submit() -> None:
-        router.submit(Query(b"{}"), responses.append)
+        router.submit(Query(Fql(b"{}")), responses.append)
         router.flush_batch()
 
     return router, follower, responses, submit
@@ -128,7 +128,7 @@ def test_write_that_outlived_two_leaders_is_resent_with_growing_delays(
 ) -> None:
     clock, delays_s = Fixed(), []
     router, follower, _, _ = make_router(clock=clock)
-    router.submit(Query(b"{}", timeout_ms=60_000), lambda _: None)
+    router.submit(Query(Fql(b"{}"), timeout_ms=60_000), lambda _: None)
     router.flush_batch()
     for leader in leaders:
         sent_count, elected_s = len(follower.sent), clock.now_s
@@ -151,12 +151,12 @@ def test_held_back_write_delays_no_other_and_ends_with_unknown_outcome() -> None
     for follower.leader_id in (MemberId(3), MemberId(2)):
         router.leader_changed()
         router.flush_batch()
-    router.submit(Query(b"other", timeout_ms=600_000), responses.append)
+    router.submit(Query(Fql(b"other"), timeout_ms=600_000), responses.append)
     router.flush_batch()
     clock.now_s += 500
     router.tick()
 
-    assert [b"{}", b"{}", b"other"] == [forward.query.body for forward in follower.sent]
+    assert [b"{}", b"{}", b"other"] == [forward.query.kind.body for forward in follower.sent]
     assert [OutcomeUnknown] == [type(response) for response in responses]
 
 

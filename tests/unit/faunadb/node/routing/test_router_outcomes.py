@@ -19,6 +19,7 @@ from faunadb.errors import (
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.requests import (
     Done,
+    Fql,
     NotLeader,
     NotReadOnly,
     Outcome,
@@ -88,9 +89,9 @@ class FakeMember:
         return self.generated_count.to_bytes(count, "big")
 
     def is_read_only(self, query: Query) -> bool:
-        if query.body == BAD:
+        if query.kind.body == BAD:
             raise InvalidRequest("not a query")
-        return query.body == READ
+        return query.kind.body == READ
 
     def write(self, writes: Sequence[Write]) -> None:
         self.writes += [(write.query, write.done) for write in writes]
@@ -121,7 +122,7 @@ class FakeMember:
         self, body: Body, name: str = "q", *, timeout_ms: int = 10_000, last_txn_ts: int = 0
     ) -> None:
         responses = self.responses.setdefault(name, [])
-        query = Query(body, timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
+        query = Query(Fql(body), timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
         self.router.submit(query, responses.append)
         if body != READ:  # the tests of reads end their batches themselves
             self.router.flush_batch()
@@ -450,7 +451,7 @@ def test_unknown_error_type_decodes_as_unknown_outcome() -> None:
 def test_write_that_is_cancelled_while_it_waits_for_a_leader_is_never_sent() -> None:
     """Its client has disconnected, or its root secret has been revoked."""
     member, outcomes = FakeMember(NO_LEADER), list[Outcome]()
-    cancel = member.router.submit(Query(WRITE), outcomes.append)
+    cancel = member.router.submit(Query(Fql(WRITE)), outcomes.append)
     member.router.flush_batch()
 
     cancel()

@@ -1,0 +1,193 @@
+"""The handler of each kind of request, and the table through which `QueryEngine` calls them.
+
+A handler receives its kind and an `Evaluation`, and returns the response. It reads and writes only
+through `evaluation.view`. The engine has authenticated the caller, and has enforced the kind's
+`admin_only` and `needs_worker`. A handler may raise `InvalidRequest` and `OverBudget`. It can run
+more than once for a request, and its writes are committed only if the status is 200.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from faunadb.errors import Forbidden, QueryError
+from faunadb.fql.bulk import handle_bulk
+from faunadb.fql.compile import compiler_of
+from faunadb.fql.evaluate import run
+from faunadb.fql.importing.endpoint import handle_import
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.runtime.state import SERVER_ROLES, Context
+from faunadb.fql.runtime.summary import summarize_error, summarize_log
+from faunadb.fql.schema_api.endpoints import (
+    SchemaResponse,
+    handle_schema_request,
+    schema_error_message,
+)
+from faunadb.fql.wire.tagged import encode_result
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.audit_record import with_denied_write
+from faunadb.node.query.export import export_response
+from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
+from faunadb.node.query.program_cache import PreparedQuery, ProgramCache, TypeCheckResult, is_large
+from faunadb.node.query.responses import error_response, response_stats
+from faunadb.node.requests import (
+    Bulk,
+    Export,
+    FeedRequest,
+    Fql,
+    Import,
+    Kind,
+    NotReadOnly,
+    Query,
+    SchemaCall,
+)
+from faunadb.store.transaction import QueryView
+
+_UNCHECKED = TypeCheckResult("", ())
+_json = msgspec.json.Encoder().encode
+
+
+class Evaluation(msgspec.Struct, frozen=True):
+    """One evaluation of `query`. `view` and `context` are those of the caller's database."""
+
+    query: Query
+    view: QueryView
+    context: Context
+    budget: Budget
+    programs: ProgramCache
+    is_read: bool  # it was routed as a read, and runs on the event loop
+    cached_changes: CachedChanges | None  # the member's change cache; None in a worker
+
+
+def _fql(fql: Fql, evaluation: Evaluation) -> QueryResponse:
+    """Compile and evaluate a query. Raises `NotReadOnly` for a read that may write."""
+    if evaluation.is_read and is_large(fql):
+        raise NotReadOnly
+    schema = evaluation.view.schema
+    prepared = evaluation.programs.prepare(fql, schema, evaluation.budget, is_last_use=True)
+    if isinstance(prepared, QueryResponse):
+        return prepared
+    if evaluation.is_read and not prepared.program.read_only:
+        raise NotReadOnly
+    return _run_prepared(fql, prepared, evaluation)
+
+
+def _run_prepared(fql: Fql, prepared: PreparedQuery, evaluation: Evaluation) -> QueryResponse:
+    """Type check a prepared query if required, and evaluate it. An FQL error is a response.
+
+    The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
+    """
+    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
+    text, schema = prepared.text, view.schema
+    verdict: TypeCheckResult | QueryResponse = _UNCHECKED
+    if context.typechecked if fql.typecheck is None else fql.typecheck:
+        sees_schema = context.sees_schema
+        verdict = evaluation.programs.check_types(prepared, schema, budget, sees_schema=sees_schema)
+    if isinstance(verdict, QueryResponse):
+        return verdict
+    sees_functions = context.role in SERVER_ROLES
+    try:
+        outcome = run(
+            prepared.program,
+            prepared.values,
+            view,
+            context,
+            budget,
+            prepared.arguments,
+            explain=fql.explain,
+        )
+        data = encode_result(outcome.result, prepared.format, budget.check_text)
+    except QueryError as error:
+        summary_text = summarize_error(
+            error, text, schema, include_stored=sees_functions, check_time=budget.check_time
+        )
+        cost = error.stats
+        stats = None if cost is None else response_stats(cost, has_failed=True)
+        response = error_response(
+            error,
+            summary_text,
+            prepared.format,
+            schema.version,
+            stats,
+            check_text=budget.check_text,
+        )
+        if cost is not None and cost.plan:
+            response = msgspec.structs.replace(response, plan=cost.plan)
+        return with_denied_write(response, evaluation.query, view, error.denied)
+    summary_text = summarize_log(
+        outcome.log, text, schema, include_stored=sees_functions, check_time=budget.check_time
+    )
+    stats = response_stats(outcome.stats, has_failed=False)
+    if warnings := verdict.warnings:
+        summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
+    return QueryResponse(
+        200,
+        data,
+        summary_text,
+        0,
+        schema.version,
+        _json(stats),
+        verdict.static_type,
+        plan=outcome.stats.plan,
+    )
+
+
+def _feed(request: FeedRequest, evaluation: Evaluation) -> QueryResponse:
+    """Return a page of events, or an encoded `OpenedStream` or `ChangeList`."""
+    view = evaluation.view
+    feed = FeedContext(
+        reader=view.reader,
+        schema=view.schema,
+        context=evaluation.context,
+        view=view,
+        caller=evaluation.query.caller,
+        ts=view.snapshot_ts,
+        budget=evaluation.budget,
+        cached_changes=evaluation.cached_changes,
+    )
+    return QueryResponse(200, build_feed_response(request, feed), "", feed.ts, feed.schema.version)
+
+
+def _schema(call: SchemaCall, evaluation: Evaluation) -> QueryResponse:
+    """Handle a schema API request. The response's `stats` report whether the schema changed."""
+    view, steps_max = evaluation.view, evaluation.budget.steps_max
+    version = view.schema.version
+    try:
+        response = handle_schema_request(
+            call.request, view, evaluation.context, compiler_of(view.schema), steps_max
+        )
+    except Forbidden as error:
+        response = SchemaResponse(error.http_status, {"message": str(error)})
+    except QueryError as error:
+        response = SchemaResponse(error.http_status, {"message": schema_error_message(error)})
+    changed = _json({"changed": response.changed})
+    return QueryResponse(response.status, _json(response.body), "", 0, version, changed)
+
+
+def _export(export: Export, evaluation: Evaluation) -> QueryResponse:
+    return export_response(
+        export.request, evaluation.query, evaluation.view, evaluation.context, evaluation.budget
+    )
+
+
+def _import(request: Import, evaluation: Evaluation) -> QueryResponse:
+    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
+    status, data = handle_import(request.body, view, context, compiler_of(view.schema), budget)
+    return QueryResponse(status, data, "", 0, view.schema.version)
+
+
+def _bulk(request: Bulk, evaluation: Evaluation) -> QueryResponse:
+    view, context, budget = evaluation.view, evaluation.context, evaluation.budget
+    status, data = handle_bulk(request.body, view, context, compiler_of(view.schema), budget)
+    return QueryResponse(status, data, "", 0, view.schema.version)
+
+
+HANDLERS: dict[type[Kind], Callable[[Any, Evaluation], QueryResponse]] = {
+    Fql: _fql,
+    FeedRequest: _feed,
+    SchemaCall: _schema,
+    Export: _export,
+    Import: _import,
+    Bulk: _bulk,
+}

@@ -1,0 +1,141 @@
+"""Tests for the kinds of request: their declarations, their authorization and their encoding."""
+
+from typing import Any, get_args
+
+import msgspec
+import pytest
+
+from faunadb.errors import Malformed
+from faunadb.fql.schema_api.endpoints import SchemaRequest
+from faunadb.fql.wire.exports import ExportRequest
+from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.query.handlers import HANDLERS
+from faunadb.node.requests import (
+    Access,
+    Bulk,
+    Caller,
+    Export,
+    FeedRequest,
+    Fql,
+    Import,
+    IndexBuild,
+    Kind,
+    Query,
+    RequestKind,
+    SchemaCall,
+)
+from faunadb.node.routing.messages import decode_node_message
+from faunadb.store.catalog.index_builds import BuildStep
+from support.node import Cluster
+
+# One example of each kind, and its array on the wire. An array may only grow at its end.
+ENCODINGS: list[tuple[Kind, list[Any]]] = [
+    (Fql(b"q", "simple", typecheck=None, hints=True), [1, b"q", "simple", None, True, False]),
+    (FeedRequest("t", 16, (7, 1), stream=True), [2, "t", 16, [7, 1], True, None, False, False]),
+    (SchemaCall(SchemaRequest("put")), [3, ["put", [], "", None, True, "", False, "", False]]),
+    (Export(ExportRequest()), [4, {"snapshot": None, "collection": 0, "after": None}]),
+    (Import(b"i"), [5, b"i"]),
+    (Bulk(b"b"), [6, b"b"]),
+    (IndexBuild(BuildStep(8, 9)), [7, [8, 9, ""]]),
+]
+EXAMPLES = [kind for kind, _ in ENCODINGS]
+
+
+class Undeclared(RequestKind, frozen=True, tag=0):
+    """A kind that declares only what it must, and is not a member of `Kind`."""
+
+    access = Access.READ
+    denied_action = "undeclared"
+
+
+def name(value: object) -> str:
+    return type(value).__name__
+
+
+def test_every_kind_is_in_the_union() -> None:
+    declared = {each for each in RequestKind.__subclasses__() if each.__module__ != __name__}
+
+    assert declared == set(get_args(Kind))
+
+
+def test_every_kind_has_an_example() -> None:
+    assert set(get_args(Kind)) == set(map(type, EXAMPLES))
+
+
+def test_every_kind_of_client_request_has_a_handler() -> None:
+    assert set(get_args(Kind)) - {IndexBuild} == set(HANDLERS)
+
+
+@pytest.mark.parametrize("kind", EXAMPLES, ids=name)
+def test_kind_declares_its_access_and_its_denied_action(kind: Kind) -> None:
+    assert isinstance(kind.access, Access)
+    assert (kind.access is Access.UNKNOWN) == isinstance(kind, Fql)
+    assert isinstance(kind.denied_action, str)
+    assert kind.has_txn_time or kind.access is Access.READ
+
+
+def test_only_reviewed_handlers_authorize_their_own_callers() -> None:
+    assert {Fql, FeedRequest, SchemaCall} == {type(k) for k in EXAMPLES if k.admin_only is None}
+
+
+@pytest.mark.parametrize(
+    ("role", "status"), [("admin", 200), ("server", 403), ("server-readonly", 403)]
+)
+def test_new_kind_needs_only_a_handler_and_is_refused_to_all_but_admins(
+    monkeypatch: pytest.MonkeyPatch, role: str, status: int
+) -> None:
+    monkeypatch.setitem(HANDLERS, Undeclared, lambda *_: QueryResponse(200, b"1", "", 0, 0))
+    host = Cluster(1).elect()
+
+    responses = host.submit(Query(Undeclared(), Caller(role)))
+    host.cluster.pump()
+    while host.workers.jobs:
+        host.workers.evaluate()()
+
+    (response,) = responses
+    assert status == response.http_status
+    assert (status == 403) == (response.denial is not None)
+
+
+@pytest.mark.parametrize(("kind", "array"), ENCODINGS, ids=map(name, EXAMPLES))
+def test_encoding_of_kind_is_stable(kind: Kind, array: list[Any]) -> None:
+    encoded = msgspec.msgpack.encode(array)
+
+    assert encoded == msgspec.msgpack.encode(kind)
+    assert kind == msgspec.msgpack.decode(encoded, type=Kind)
+
+
+def test_encoding_of_envelope_is_stable() -> None:
+    query = Query(
+        Import(b"i"),
+        caller=Caller("server", ("a",)),
+        timeout_ms=1,
+        last_txn_ts=2,
+        attempts_max=3,
+        request=RequestId(4, b"n" * 16),
+        attempt=5,
+        source="s",
+        max_staleness_ms=6,
+        now_us=7,
+    )
+    caller, tenant = ["server", ["a"], None, "", False], msgspec.to_builtins(query.tenant)
+    array = [[5, b"i"], caller, 1, 2, 3, [4, b"n" * 16], 5, False, tenant, "s", 6, 7]
+
+    assert msgspec.msgpack.encode(array) == msgspec.msgpack.encode(query)
+
+
+@pytest.mark.parametrize("value", [Query(Fql(b"1", typecheck=None)), *EXAMPLES], ids=name)
+def test_field_can_be_appended(value: Query | Kind) -> None:
+    """During an upgrade, an old member ignores the field and a new member uses its default."""
+    fields = [*((field, Any) for field in value.__struct_fields__), ("added", int, 7)]
+    next_type = msgspec.defstruct("Next", fields, array_like=True, tag=value.__struct_config__.tag)
+
+    received = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=next_type)
+
+    assert 7 == msgspec.structs.asdict(received)["added"]
+    assert value == msgspec.msgpack.decode(msgspec.msgpack.encode(received), type=type(value))
+
+
+def test_forwarded_request_of_unknown_kind_is_malformed() -> None:
+    with pytest.raises(Malformed):
+        decode_node_message(msgspec.msgpack.encode([1, 1, Query(Undeclared())]))
