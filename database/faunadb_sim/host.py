@@ -211,7 +211,7 @@ class Process:
         """On a leader, check cluster time against the true time. Then deliver the elapsed ticks."""
         host, now_us = self._host, self._host.scheduler.now_us
         if self.knows_time and (leader := self.member.leadership.leader) is not None:
-            host.checker.check_time(host.id, leader.time_us - EPOCH_US - now_us)
+            host.checker.check_time(host.id, leader.timestamps.time_us - EPOCH_US - now_us)
         self._ticker.catch_up(now_us / US_PER_S)
 
     def _run_checkpoint(self, work: Callable[[], None], done: Callable[[], None]) -> None:

@@ -22,8 +22,8 @@ MUTATIONS = (
     Mutation(
         name="new leader's timestamps ignore earlier timestamps",
         file="node/leader/leadership.py",
-        old="counter=TimestampCounter(highest_us),",
-        new="counter=TimestampCounter(0),",
+        old="LeaderTimestamps(highest_us, highest_us,",
+        new="LeaderTimestamps(0, highest_us,",
         test=f"{TESTS}/cluster/test_clock.py::test_new_leader_starts_above_all_issued_timestamps",
         # `unbound_variable` occurs when a query's timestamp precedes an acknowledged schema change.
         violations=(
@@ -125,9 +125,9 @@ MUTATIONS = (
     ),
     Mutation(
         name="client timestamp advances cluster time",
-        file="node/leader/leader.py",
+        file="node/leader/timestamps.py",
         old="check_client_timestamp(last_txn_ts, now_us)",
-        new="check_client_timestamp(last_txn_ts, now_us); self._counter.issue(last_txn_ts)",
+        new="check_client_timestamp(last_txn_ts, now_us); self.issue(last_txn_ts)",
         test=f"{TESTS}/cluster/test_clock.py::test_last_txn_ts_never_advances_cluster_time",
     ),
     Mutation(
@@ -147,7 +147,7 @@ MUTATIONS = (
     ),
     Mutation(
         name="read timestamp exceeds the committed ceiling",
-        file="node/leader/leader.py",
+        file="node/leader/timestamps.py",
         old="if ts >= self._ceiling_us:",
         new="if False:",
         test=f"{TESTS}/leader/test_leader.py::test_read_point_raises_ceiling_and_fails_on_resignation",

@@ -240,7 +240,7 @@ class Coordinator:
     def _steer_clock(self) -> None:
         """Adjust cluster time, and announce it if it has become known or taken a large step."""
         leader = self._leadership.leader
-        if leader is not None and self._cluster_clock.steer(leader.issued_us):
+        if leader is not None and self._cluster_clock.steer(leader.timestamps.last_us):
             self._broadcast_time()
             self._router.leader_changed()  # resend the queries that waited for the time
 

@@ -1,4 +1,4 @@
-"""The leader's write path: evaluating writes, issuing timestamps and releasing responses.
+"""The leader's write path: evaluating writes, proposing them and releasing responses.
 
 A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
 log entries) and appends the result without yielding to the event loop. No other write can
@@ -44,22 +44,17 @@ from faunadb.model.codec import (
     Demote,
     Promote,
     QueryResponse,
-    RaiseCeiling,
     RemoveVersions,
     RequestId,
     Transaction,
 )
-from faunadb.node.cluster.clock import (
-    CEILING_AHEAD_US,
-    ClusterClock,
-    TimestampCounter,
-    check_client_timestamp,
-)
+from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.leader.proposals import PROPOSALS_PENDING_MAX, Proposals
 from faunadb.node.leader.read_index import ReadIndexBatcher
 from faunadb.node.leader.reservations import Attempt, Conflict, ReservationCounts, Reservations
+from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.requests import Done, Evaluated, NotLeader, Query, Write, tenant_path
@@ -153,8 +148,7 @@ class _WriteWaitingForSpace(msgspec.Struct):
 class Leader:
     """The state of a leader during one term.
 
-    `ceiling_us` is the highest timestamp or ceiling that the leader inherited. Writes wait until
-    `has_lease` is true.
+    Writes wait until `has_lease` is true.
     """
 
     def __init__(
@@ -162,8 +156,7 @@ class Leader:
         *,
         core: Core,
         run_queue: RunQueue,
-        counter: TimestampCounter,
-        ceiling_us: int,
+        timestamps: LeaderTimestamps,
         tip: LeaderTip,
         clock: Clock,
         cluster_clock: ClusterClock,
@@ -175,9 +168,8 @@ class Leader:
         self.term = core.term
         self.read_index = ReadIndexBatcher()
         self.feature_levels = FeatureLevels()
-        self._counter, self._tip, self._clock = counter, tip, clock
+        self.timestamps, self._tip, self._clock = timestamps, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
-        self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
         self.proposals = Proposals(core, run_queue, admission, memory.backlog)
         self.reservations = Reservations(reservation_counts)
         self._held: list[Work] = []  # waits for the lease, or for the staged transaction
@@ -217,17 +209,18 @@ class Leader:
         caller must retry. Raises `InvalidRequest` if `last_txn_ts` is too far in the future.
         With a `count` of 0, nothing is issued or proposed, and `first_ts` is the current time.
         """
-        if not self._accepts_client_timestamp(last_txn_ts) or self._resigned:
+        if not self.timestamps.accepts_client_timestamp(last_txn_ts) or self._resigned:
             done(0, Index(0))
             return
         if self._is_staging:
             self._held.append(partial(self.read_point, count, 0, done))
             return
         if count:
-            first = self._counter.issue(self._cluster_clock.now_us(), count)
-            self._ensure_ceiling_above(first + count - 1)
+            first = self.timestamps.issue(self._cluster_clock.now_us(), count)
+            if ceiling := self.timestamps.raise_ceiling_above(first + count - 1):
+                self.propose(ceiling)
         else:
-            first = self.time_us
+            first = self.timestamps.time_us
         index = self.last
         self.read_index.join(lambda ok: done(first, index) if ok else done(0, Index(0)))
 
@@ -244,7 +237,7 @@ class Leader:
         """
         if self._is_staging:
             return False
-        self.propose(command_at(self._counter.issue(self._cluster_clock.now_us())))
+        self.propose(command_at(self.timestamps.issue(self._cluster_clock.now_us())))
         self.final_index, self._is_staging = self.last, True
         return True
 
@@ -298,32 +291,17 @@ class Leader:
         if not self.has_lease or self._is_staging or not self._cluster_clock.may_remove_data():
             return
         # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
-        ts = self._counter.peek(self._cluster_clock.now_us())
+        ts = self.timestamps.peek(self._cluster_clock.now_us())
         step = self._tip.removal_step(ts)
         if step is None:
             return
         if isinstance(step, RemoveVersions):
             self.propose(step)
         else:
-            self._counter.issue(ts)
-            self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-            transaction = Transaction(ts, self._ceiling_us, ())
+            self.timestamps.issue(ts)
+            transaction = Transaction(ts, self.timestamps.ceiling_for(ts), ())
             self._tip.add(self.proposals.append(transaction), transaction)
         self.removal_index = self.last
-
-    @property
-    def issued_us(self) -> int:
-        """An upper bound on the timestamps that this leader and all earlier ones have issued."""
-        return self._counter.last_us
-
-    @property
-    def time_us(self) -> int:
-        """The time used to check the age of request IDs. It is never below an issued timestamp.
-
-        Idempotency records expire by transaction timestamp. A clock behind those timestamps would
-        accept an ID whose record has expired, and would reject a new ID (safety rules 5 and 11).
-        """
-        return max(self._cluster_clock.now_us() or 0, self._counter.last_us)
 
     @property
     def last(self) -> Index:
@@ -359,7 +337,7 @@ class Leader:
         query, done = write.query, write.done
         if query.request is None:
             return False
-        time_us = max(now_us or 0, self._counter.last_us)  # see `time_us`
+        time_us = max(now_us or 0, self.timestamps.last_us)  # see `LeaderTimestamps.time_us`
         if not is_in_window(query.request, time_us, time_us) and not is_in_window(
             query.request, time_us, max(time_us, self._cluster_clock.latest_us() or 0)
         ):
@@ -400,17 +378,17 @@ class Leader:
         """
         query, reservations = write.query, self.reservations
         try:
-            if not self._accepts_client_timestamp(query.last_txn_ts):
+            if not self.timestamps.accepts_client_timestamp(query.last_txn_ts):
                 write.done(NotLeader())
                 return
-            ts = self._counter.issue(now_us)
+            ts = self.timestamps.issue(now_us)
             evaluated = self._tip.evaluate(query, ts)
         except InvalidRequest as error:
             write.done(error)
         except OverBudget:
             attempt = Attempt(write, attempts_left, self._clock.monotonic_s())
             if conflict is None:
-                ts, done = self._counter.issue(now_us), partial(self._on_worker_result, attempt)
+                ts, done = self.timestamps.issue(now_us), partial(self._on_worker_result, attempt)
                 self._tip.evaluate_in_worker(query, ts, write.deadline_s, done)
             else:
                 reservations.request(attempt, conflict)
@@ -435,7 +413,7 @@ class Leader:
         elif self._resigned:
             write.done(NotLeader())
         else:
-            ts = self._counter.issue(self._cluster_clock.now_us())
+            ts = self.timestamps.issue(self._cluster_clock.now_us())
             start = partial(
                 self._tip.evaluate_in_worker,
                 write.query,
@@ -468,7 +446,7 @@ class Leader:
         """Propose the result of a worker, or make another attempt if it has a conflict."""
         write, attempts_left = attempt.write, attempt.attempts_left
         query, now_us = write.query, self._cluster_clock.now_us()
-        ts = self._counter.issue(now_us)
+        ts = self.timestamps.issue(now_us)
         retries = query.attempts_max - attempts_left
         conflict = Conflict(outcome, self._clock.monotonic_s() - attempt.started_s)
         if _is_request_id_expired(query, ts):
@@ -498,7 +476,8 @@ class Leader:
         elif error := response_error(self._memory, query, evaluated.response):
             done(error)
         elif write.is_recorded or not (writes or _needs_idempotency_record(query, evaluated)):
-            self._ensure_ceiling_above(ts)
+            if ceiling := self.timestamps.raise_ceiling_above(ts):
+                self.propose(ceiling)
             response = _NOW_WRITES if writes else evaluated.response
             self._reply_when_confirmed(fill_txn_time(response, ts), done)
         elif not self._tip.is_open:
@@ -588,10 +567,9 @@ class Leader:
     ) -> None:
         query, effects = write.query, evaluated.effects
         response = fill_txn_time(evaluated.response, ts)
-        self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
         is_stored = query.request is not None and evaluated.writes
         stored_response, digest = response_to_store(response, effects) if is_stored else (None, b"")
-        fields = ts, self._ceiling_us, writes, query.request, stored_response, digest
+        fields = ts, self.timestamps.ceiling_for(ts), writes, query.request, stored_response, digest
         audit = effects.audit
         transaction = AuditedTransaction(*fields, audit) if audit else Transaction(*fields)
         index = self.proposals.add(transaction, cost, write, response, _share(query, evaluated))
@@ -612,28 +590,6 @@ class Leader:
 
         clients.take((), size_bytes)
         self.read_index.join(reply)
-
-    # -------------------------------------------------------------- time
-
-    def _ensure_ceiling_above(self, ts: int) -> None:
-        """Propose a ceiling above `ts` if needed, to commit before it is used (safety rule 9)."""
-        if ts >= self._ceiling_us:
-            self._ceiling_us = ts + CEILING_AHEAD_US
-            self.propose(RaiseCeiling(self._ceiling_us))
-
-    def _accepts_client_timestamp(self, last_txn_ts: int) -> bool:
-        """Validate `last_txn_ts`, the latest timestamp that a client claims to have seen.
-
-        Return False if it cannot be validated because the cluster time is still unknown. The
-        timestamp may be legitimate, and may even come from a newer leader. Raises `InvalidRequest`
-        if it is too far in the future.
-        """
-        if last_txn_ts > self._counter.last_us:
-            now_us = self._cluster_clock.now_us()
-            if now_us is None:
-                return False
-            check_client_timestamp(last_txn_ts, now_us)
-        return True
 
 
 def response_error(

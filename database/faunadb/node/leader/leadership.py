@@ -9,12 +9,13 @@ from functools import partial
 
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.model.codec import Command, EnableWrites, LeaseWorker
-from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
+from faunadb.node.cluster.clock import ClusterClock
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.leader.index_builder import BuildCounts, IndexBuilder
 from faunadb.node.leader.leader import Leader
 from faunadb.node.leader.reservations import ReservationCounts
 from faunadb.node.leader.standby import StandbyLeader
+from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.leader.tip import LeaderTip
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.requests import NotLeader, Query, Write, tenant_path
@@ -109,7 +110,7 @@ class Leadership:
         clock were wrong.
         """
         if self.leader is not None and self._cluster_clock.now_us() is not None:
-            return self.leader.time_us
+            return self.leader.timestamps.time_us
         return self._cluster_clock.follower_now_us()
 
     def propose(self, command: Command) -> None:
@@ -155,8 +156,7 @@ class Leadership:
         self.leader = make_leader(
             core=self._core,
             run_queue=state.run_queue,
-            counter=TimestampCounter(highest_us),
-            ceiling_us=highest_us,
+            timestamps=LeaderTimestamps(highest_us, highest_us, self._cluster_clock),
             tip=tip,
             clock=self._clock,
             cluster_clock=self._cluster_clock,

@@ -39,7 +39,7 @@ class StandbyLeader(Leader):
     def __init__(self, standby: Standby, **dependencies: Any) -> None:
         super().__init__(**dependencies)
         self.standby = standby
-        self._counter.last_us = max(self._counter.last_us, standby.read_ts)
+        self.timestamps.last_us = max(self.timestamps.last_us, standby.read_ts)
 
     def replay(self, replay: Replay, size_bytes: int) -> SpaceVerdict:
         """Propose changes that continue `standby`, if the verdict on their disk space is `FITS`."""
@@ -50,14 +50,14 @@ class StandbyLeader(Leader):
         if verdict is SpaceVerdict.FITS:
             self._admission.claim(self.proposals.append(replay), cost)
             self.standby = replay.standby
-            self._counter.last_us = max(self._counter.last_us, replay.ceiling)
+            self.timestamps.last_us = max(self.timestamps.last_us, replay.ceiling)
         return verdict
 
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
     ) -> None:
         """Like `Leader.read_point`. Also raises `TooManyPending` if the client is ahead."""
-        if self._resigned or not self._accepts_client_timestamp(last_txn_ts):
+        if self._resigned or not self.timestamps.accepts_client_timestamp(last_txn_ts):
             done(0, Index(0))
         elif self.final_index:
             self._held.append(partial(self.read_point, count, 0, done))

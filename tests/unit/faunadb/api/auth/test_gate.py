@@ -63,7 +63,7 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
     secrets = [MADE_UP, deleted["secret"], f"{server_key}:admin", "secret:absent:admin", jwt, "x"]
     cluster.tick(3 * SECONDS)
     assert leader.member.leadership.leader is not None
-    before = leader.member.core.last.index, leader.member.leadership.leader.issued_us
+    before = leader.member.core.last.index, leader.member.leadership.leader.timestamps.last_us
     now_us = leader.member.leadership.now_us()
     headers = {
         "x-last-txn-ts": str(now_us + 58_000_000),
@@ -85,7 +85,10 @@ def test_rejected_secret_leaves_no_log_entry(leader: Host) -> None:
         asyncio.run(send_all(HostDatabase(host)))
 
     assert [401] * 3 * len(secrets) * len(ROUTES) == [each.status for each in responses]
-    assert before == (leader.member.core.last.index, leader.member.leadership.leader.issued_us)
+    assert before == (
+        leader.member.core.last.index,
+        leader.member.leadership.leader.timestamps.last_us,
+    )
 
 
 def test_write_that_the_leader_rejects_leaves_no_log_entry(leader: Host) -> None:

@@ -26,9 +26,9 @@ from faunadb.model.codec import (
     Transaction,
 )
 from faunadb.model.codec import decode_payload as decode
-from faunadb.node.cluster.clock import TimestampCounter
 from faunadb.node.leader.leader import RESPONSE_BYTES_MAX, UNCOMMITTED_BYTES_MAX, Leader
 from faunadb.node.leader.reservations import ReservationCounts
+from faunadb.node.leader.timestamps import LeaderTimestamps
 from faunadb.node.requests import Evaluated, Fql, NotLeader, Outcome, Query, Write
 from faunadb.node.tenants.budget import MemoryBudget
 from faunadb.ports import SpaceVerdict, WriteCost
@@ -128,8 +128,7 @@ class LeaderHarness:
         self.leader = Leader(
             core=self,
             run_queue=self,
-            counter=TimestampCounter(NOW_US - 5),
-            ceiling_us=NOW_US,
+            timestamps=LeaderTimestamps(NOW_US - 5, NOW_US, self),
             tip=self.tip,
             clock=self.clock,
             cluster_clock=self,
