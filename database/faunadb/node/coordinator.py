@@ -303,12 +303,13 @@ class Coordinator:
     # ------------------------------------------------------------ state hashes
 
     def _report_hashes(self) -> None:
-        for index, state_hash in self._state.take_hashes():
+        for index, state_hash in self._state.hashes.take_new():
             if self._core.leader not in {NO_MEMBER, self._own_id}:
                 self._messenger.send(self._core.leader, HashReport(index, state_hash))
 
     def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
         """Record a hash mismatch. It means that one of the two members has a corrupt state."""
-        own = self._state.hash_at(Index(report.index))
+        self._state.start_flush()
+        own = self._state.hashes.at(Index(report.index))
         if own is not None and own != report.state_hash:
             self.diverged.add(sender)

@@ -28,6 +28,7 @@ from faunadb.model.codec import (
 from faunadb.model.schema import Schema
 from faunadb.node.audit import audited
 from faunadb.node.run_queue import SLICE_S, RunQueue, Work
+from faunadb.node.state.recent_hashes import RecentHashes
 from faunadb.node.state.subscriptions import Subscriptions
 from faunadb.node.state.tenant_directory import TenantDirectory
 from faunadb.node.tenants.tenant import TenantPath
@@ -50,7 +51,6 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.writes.dead_ranges import StoredDeadRanges
 from faunadb.store.writes.effects import changes_schema
 
-HASHES_KEPT_MAX = 64
 # The limits of one store transaction. A larger entry gets a transaction of its own.
 FLUSH_ENTRIES_MAX = 256
 FLUSH_BYTES_MAX = 1024 * 1024
@@ -81,8 +81,7 @@ class AppliedState:
     ) -> None:
         self.supported_feature_level = supported_feature_level
         self._clock, self.process, self._is_disk_behind = clock, process, is_disk_behind
-        self._hashes: dict[Index, bytes] = {}
-        self._new_hashes: list[tuple[Index, bytes]] = []
+        self.hashes = RecentHashes()
         self.transactions_total = 0  # stored since this process started
         self._unflushed: list[Entry] = []
         self.unstored_bytes = 0  # the size of the unflushed entries
@@ -234,10 +233,7 @@ class AppliedState:
             if isinstance(outcome, Applied):
                 transactions += outcome.transactions
             elif isinstance(outcome, Hashed):
-                self._hashes[Index(outcome.index)] = outcome.state_hash
-                self._new_hashes.append((Index(outcome.index), outcome.state_hash))
-                if len(self._hashes) > HASHES_KEPT_MAX:
-                    del self._hashes[next(iter(self._hashes))]
+                self.hashes.add(Index(outcome.index), outcome.state_hash)
         self.transactions_total += len(transactions)
         writes = [pair for transaction in transactions for pair in transaction.writes]
         if changes_schema(writes):
@@ -284,16 +280,6 @@ class AppliedState:
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
         """Continue a recomputation of the state hash. See `StateMachine.verify_hash`."""
         return self._machine.verify_hash(start, end)
-
-    def take_hashes(self) -> list[tuple[Index, bytes]]:
-        """Return the (index, state hash) pairs computed since the last call."""
-        hashes, self._new_hashes = self._new_hashes, []
-        return hashes
-
-    def hash_at(self, index: Index) -> bytes | None:
-        """Return the state hash of the `HashPoint` at `index`, or None if it is not available."""
-        self.start_flush()
-        return self._hashes.get(index)
 
     def cached_changes(
         self,
