@@ -13,8 +13,6 @@ import re
 class OperatorError(Exception):
     """The base class of these errors. It is never raised directly."""
 
-    reason = "ReconcileFailed"  # of the condition that reports the error
-
 
 class Stale(OperatorError):
     """The object has changed or disappeared since it was observed (HTTP 404, 409, 410 or 412)."""
@@ -31,8 +29,6 @@ class Refused(OperatorError):
 class CreateRefused(Refused):
     """The Kubernetes API rejected a new object, for example because of a quota or a policy."""
 
-    reason = "CreateRefused"
-
 
 class InvalidName(Refused):
     """A value is not a valid name or label, so no request that contains it is sent."""
@@ -41,13 +37,9 @@ class InvalidName(Refused):
 class NameConflict(Refused):
     """An object that does not belong to the resource has a name that the operator needs."""
 
-    reason = "NameConflict"
-
 
 class NotAllowed(Refused):
     """The resource names a forbidden image or store, or leads to another namespace."""
-
-    reason = "NotAllowed"
 
 
 class Unreachable(OperatorError):

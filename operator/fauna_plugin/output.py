@@ -3,28 +3,25 @@
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
+from fauna_operator.model.conditions import condition_status
+from fauna_operator.model.enums import (
+    NEGATIVE_CONDITIONS,
+    BackupPhase,
+    ConditionType,
+    Reason,
+    RestorePhase,
+)
 from fauna_operator.model.objects import Object
 
+# Reconciling and Stalled repeat Ready, and UpdatePending has a block of its own.
+NOT_PROBLEMS = (ConditionType.RECONCILING, ConditionType.STALLED, ConditionType.UPDATE_PENDING)
 HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
-    "Available": "True",
-    "Ready": "True",
-    "Progressing": "False",
-    "Degraded": "False",
-    "QuorumAtRisk": "False",
-    "TLSReady": "True",
-    "RootSecretReady": "True",
-    "TopologySatisfied": "True",
-    "VolumesReady": "True",
-    "BackupHealthy": "True",
-    "ArchiveHealthy": "True",
-    "Recoverable": "True",
-    "Replaying": "True",
-    "Paused": "False",
-    "Hibernated": "False",
-    "DrainBlocked": "False",
-    "UpdatePending": "True",  # not a problem, so it has a block of its own
+    kind: condition_status(kind not in NEGATIVE_CONDITIONS)
+    for kind in ConditionType
+    if kind not in NOT_PROBLEMS
 }
-TERMINAL_PHASES = ("Completed", "Failed")
+FAILED_PHASES = (BackupPhase.FAILED, RestorePhase.FAILED)
+TERMINAL_PHASES = (*FAILED_PHASES, BackupPhase.COMPLETED, RestorePhase.COMPLETED)
 RANGES_MAX = 20  # the operator lists the oldest range and the newest ones
 
 
@@ -47,7 +44,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
     if operation := status.get("operation"):
         parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
-    if update := _condition(cluster, "UpdatePending"):
+    if update := _condition(cluster, ConditionType.UPDATE_PENDING):
         yield from _block("Pending update", [f"{update['reason']}: {update['message']}"])
     if rotation := status.get("tls", {}).get("rotation"):
         yield from _block("CA rotation", _ca_rotation(rotation))
@@ -70,7 +67,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object], now: float) -> Ite
 def is_available(cluster: Object) -> bool:
     """Return whether the cluster accepts writes. It does not during a leader election."""
     has_leader = (cluster.get("status") or {}).get("leader") != ""
-    return has_leader and _condition(cluster, "Available").get("status") == "True"
+    return has_leader and _condition(cluster, ConditionType.AVAILABLE).get("status") == "True"
 
 
 def is_short_of_space(cluster: Object) -> bool:
@@ -85,7 +82,7 @@ def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
     The status lags by a few seconds, and does not change at all while the operator is down.
     """
     voters = (cluster.get("status") or {}).get("voters", 0)
-    ready = sum(_condition(pod, "Ready").get("status") == "True" for pod in pods)
+    ready = sum(_condition(pod, ConditionType.READY).get("status") == "True" for pod in pods)
     if not voters or not is_available(cluster) or ready > voters // 2:
         return ""
     return (
@@ -96,12 +93,12 @@ def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
 
 def is_ready(cluster: Object) -> bool:
     """Return whether the cluster is Ready for the current generation of its spec."""
-    return _current_condition(cluster, "Ready").get("status") == "True"
+    return _current_condition(cluster, ConditionType.READY).get("status") == "True"
 
 
 def is_hibernated(cluster: Object) -> bool:
     """Return whether all members have stopped as the current generation of the spec requires."""
-    return _current_condition(cluster, "Hibernated").get("status") == "True"
+    return _current_condition(cluster, ConditionType.HIBERNATED).get("status") == "True"
 
 
 def is_ready_or_hibernated(cluster: Object) -> bool:
@@ -111,23 +108,26 @@ def is_ready_or_hibernated(cluster: Object) -> bool:
 
 def has_stopped(cluster: Object) -> bool:
     """Return whether the operator makes no further progress until the spec changes."""
-    reason = _current_condition(cluster, "Ready").get("reason")
-    is_idle = _condition(cluster, "Progressing").get("status") != "True"
-    return is_idle and reason in ("Hibernated", "Paused", "RolloutStuck")
+    reason = _current_condition(cluster, ConditionType.READY).get("reason")
+    is_idle = _condition(cluster, ConditionType.PROGRESSING).get("status") != "True"
+    return is_idle and reason in (Reason.HIBERNATED, Reason.PAUSED, Reason.ROLLOUT_STUCK)
 
 
 def is_serving(pod: Object) -> bool:
     """Return whether a pod is Ready, is not terminating and is not cut off from the leader."""
     is_terminating = "deletionTimestamp" in pod["metadata"]
     is_cut_off = pod["metadata"].get("labels", {}).get("fauna.dev/serving") == "false"
-    return not (is_terminating or is_cut_off) and _condition(pod, "Ready").get("status") == "True"
+    return (
+        not (is_terminating or is_cut_off)
+        and _condition(pod, ConditionType.READY).get("status") == "True"
+    )
 
 
 def progress(resource: Object) -> str:
     """Return a one-line progress summary of a cluster, backup or restore."""
     status = resource.get("status") or {}
     if resource["kind"] == "FaunaCluster":
-        ready = _condition(resource, "Ready")
+        ready = _condition(resource, ConditionType.READY)
         members = f"{status.get('readyReplicas', 0)} of {resource['spec'].get('replicas', 3)} ready"
         why = (
             ""
@@ -139,10 +139,10 @@ def progress(resource: Object) -> str:
     if attempts := status.get("attempts", 0):
         parts += [f"attempt {attempts}"] if attempts > 1 else []
     parts += [str(status[key]) for key in ("message", "error") if status.get(key)]
-    succeeded = _condition(resource, "Succeeded")
+    succeeded = _condition(resource, ConditionType.SUCCEEDED)
     if resource["kind"] == "FaunaBackup" and succeeded.get("status") == "Unknown":
         parts += filter(None, [succeeded.get("message")])
-    if resource["kind"] == "FaunaBackup" and status.get("phase") == "Completed":
+    if resource["kind"] == "FaunaBackup" and status.get("phase") == BackupPhase.COMPLETED:
         parts += [f"{status.get('size', '?')}, {status.get('documentCount', '?')} documents"]
         parts += [f"verified: {status.get('verified', 'None')}"]
     return ", ".join(parts)
@@ -168,7 +168,7 @@ def has_ended(resource: Object) -> bool:
 
 def has_failed(resource: Object) -> bool:
     """Return whether a backup or restore has failed."""
-    return (resource.get("status") or {}).get("phase") == "Failed"
+    return (resource.get("status") or {}).get("phase") in FAILED_PHASES
 
 
 def _role_lines(cluster: Object) -> Iterator[str]:
@@ -210,7 +210,7 @@ def _problems(conditions: Iterable[Object]) -> list[str]:
         f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
         for each in conditions
         if each["type"] in HEALTHY_STATUS and HEALTHY_STATUS[each["type"]] != each["status"]
-        if each.get("reason") != "Hibernated"
+        if each.get("reason") != Reason.HIBERNATED
     ]
 
 
@@ -242,7 +242,7 @@ def _recoverable_times(cluster: Object, now: float) -> Iterator[str]:
     else:
         yield "None. If the volumes were lost now, all data would be lost."
     yield f"The store was checked at {_with_age(summary['checkedTime'], now)}."
-    if not _current_condition(cluster, "Recoverable"):
+    if not _current_condition(cluster, ConditionType.RECOVERABLE):
         yield "The spec has changed since then, so these times may be those of an earlier store."
 
 
@@ -287,13 +287,13 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     ]
 
 
-def _current_condition(resource: Object, kind: str) -> Object:
+def _current_condition(resource: Object, kind: ConditionType) -> Object:
     """Return a condition, or {} if it describes an earlier generation of the spec."""
     found = _condition(resource, kind)
     is_current = found.get("observedGeneration") == resource["metadata"].get("generation")
     return found if is_current else {}
 
 
-def _condition(resource: Object, kind: str) -> Object:
+def _condition(resource: Object, kind: ConditionType) -> Object:
     conditions = (resource.get("status") or {}).get("conditions", ())
     return next((each for each in conditions if each["type"] == kind), {})

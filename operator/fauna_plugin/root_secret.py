@@ -9,6 +9,7 @@ from typing import TextIO
 import click
 
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Object
 from fauna_operator.model.root_secrets import ENTRY, RootSecretSet, defect, parse_root_secrets
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
@@ -24,7 +25,7 @@ def root_secret(kubectl: Kubectl, cluster: Object) -> str:
 
     That is the value in the root Secret, unless the operator has rejected it.
     """
-    if find_condition(cluster.get("status") or {}, "RootSecretReady", "False"):
+    if find_condition(cluster.get("status") or {}, ConditionType.ROOT_SECRET_READY, "False"):
         with suppress(Refused):
             if stored := _stored(kubectl, cluster):
                 return stored.current
@@ -95,13 +96,14 @@ def rotate_root_secret(
         return stored is not None and stored.current == value
 
     done = wait_with_progress(lambda: kubectl.get(CLUSTER, name), is_loaded, _progress, is_seen)
-    click.echo(
-        f"{name}: {find_condition(done['status'], 'RootSecretReady').get('message', 'done')}"
-    )
+    ready = find_condition(done["status"], ConditionType.ROOT_SECRET_READY)
+    click.echo(f"{name}: {ready.get('message', 'done')}")
 
 
 def _progress(cluster: Object) -> str:
-    condition = find_condition(cluster.get("status") or {}, "RootSecretReady", "False")
+    condition = find_condition(
+        cluster.get("status") or {}, ConditionType.ROOT_SECRET_READY, "False"
+    )
     return str(condition.get("message", "waiting for the operator"))
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable
 import click
 
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.objects import Object
 from fauna_plugin import output
@@ -16,7 +17,12 @@ from fauna_plugin.kubectl import Kubectl, Refused
 from fauna_plugin.lifecycle import CLUSTER, get_unpaused, no_wait_option, require_awake, set_spec
 from fauna_plugin.waiting import is_observed, wait_with_progress
 
-FAILURE_REASONS = ("DemotionRefused", "PromotionRefused", "ReseedFailed", "ReseedRefused")
+FAILURE_REASONS = (
+    Reason.DEMOTION_REFUSED,
+    Reason.PROMOTION_REFUSED,
+    Reason.RESEED_FAILED,
+    Reason.RESEED_REFUSED,
+)
 
 StatusCheck = Callable[[Object], bool]
 
@@ -147,7 +153,7 @@ def reseed(kubectl: Kubectl, name: str, *, accept_data_loss: bool, no_wait: bool
         return bool(now["incarnation"] > status["incarnation"])
 
     def is_done(now: Object) -> bool:
-        is_available = bool(find_condition(now, "Available", "True"))
+        is_available = bool(find_condition(now, ConditionType.AVAILABLE, "True"))
         return has_begun(now) and is_available and "recovery" not in now
 
     _await(kubectl, name, "reseed", has_begun, is_done)
@@ -195,7 +201,7 @@ def _await(
                 f"spec.standby.{field} of {name} was removed or no longer applies; if a GitOps "
                 "tool manages the cluster, make the change in Git"
             )
-        if find_condition(status, "Ready").get("reason") in FAILURE_REASONS:
+        if find_condition(status, ConditionType.READY).get("reason") in FAILURE_REASONS:
             raise Refused(f"{name}: {output.progress(cluster)}")
         return False
 

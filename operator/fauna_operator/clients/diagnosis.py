@@ -13,6 +13,7 @@ from fauna_operator.errors import Refused
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import container_status
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import ExternalReason, PodReason, Reason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem, pod_problem
 
@@ -30,9 +31,11 @@ async def diagnose_pod(kube: KubernetesReader, pod: Object) -> Problem | None:
         problem = await _unbound_pvc(kube, pod) or problem
     event = _latest(await _events(kube, pod)) if problem is None else None
     if event and event.get("type") == "Warning":
-        problem = Problem(metadata["name"], event["reason"], f"({event.get('note', '')})")
+        problem = Problem(
+            metadata["name"], ExternalReason(event["reason"]), f"({event.get('note', '')})"
+        )
     if problem is None and _age_s(pod) > PENDING_S_MAX:
-        problem = Problem(metadata["name"], "Pending", f"({_pending_step(pod)})")
+        problem = Problem(metadata["name"], Reason.PENDING, f"({_pending_step(pod)})")
     return problem
 
 
@@ -43,9 +46,13 @@ async def diagnose_job(
     newest = pods[-1] if pods else None
     has_pod = newest is not None and newest.get("status", {}).get("phase") != "Failed"
     if not has_pod and _age_s(job) >= SLOW_START_S:
-        event = _latest(e for e in await _events(kube, job) if e["reason"] == "FailedCreate")
+        event = _latest(
+            e for e in await _events(kube, job) if e["reason"] == PodReason.FAILED_CREATE
+        )
         if event and (newest is None or _last_seen(event) > _created(newest)):
-            return Problem(job["metadata"]["name"], "FailedCreate", f"({event.get('note', '')})")
+            return Problem(
+                job["metadata"]["name"], PodReason.FAILED_CREATE, f"({event.get('note', '')})"
+            )
     return await diagnose_pod(kube, newest) if newest is not None else None
 
 
@@ -53,7 +60,9 @@ async def diagnose_deployment(kube: KubernetesReader, deployment: Object) -> Pro
     """Return why a Deployment has no ready pod, or None if it has one or the cause is unknown."""
     metadata, status = deployment["metadata"], deployment.get("status") or {}
     if failure := find_condition(status, "ReplicaFailure", "True"):
-        return Problem(metadata["name"], failure["reason"], f"({failure.get('message', '')})")
+        return Problem(
+            metadata["name"], ExternalReason(failure["reason"]), f"({failure.get('message', '')})"
+        )
     if status.get("readyReplicas"):
         return None
     labels = deployment["spec"]["selector"]["matchLabels"]
@@ -73,7 +82,7 @@ async def _unbound_pvc(kube: KubernetesReader, pod: Object) -> Problem | None:
         events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]
         if event := _latest(e for e in events if e.get("type") == "Warning") or _latest(events):
             detail = f"of PVC {name} ({event.get('note', '')})"
-            return Problem(metadata["name"], event["reason"], detail)
+            return Problem(metadata["name"], ExternalReason(event["reason"]), detail)
     return None
 
 

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.backup.reconciler import is_finished
+from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.restores import ACCEPTED
 from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.workqueue import WorkQueue
 
@@ -58,7 +58,10 @@ class EventHandler:
                 self._queue.wake(owner, namespace, metadata["labels"][label])
         if kind == "Pod" and JOB_NAME in metadata.get("labels", {}) and not deleted:
             self._queue.wake("Job", namespace, metadata["labels"][JOB_NAME])
-        if kind == "FaunaRestore" and (item.get("status") or {}).get("phase") == ACCEPTED:
+        if (
+            kind == "FaunaRestore"
+            and (item.get("status") or {}).get("phase") == RestorePhase.ACCEPTED
+        ):
             # The restore's reconciler also wakes the cluster, but usually before this event has
             # invalidated the cluster's cached observation, so that reconcile misses the restore.
             self._queue.wake("FaunaCluster", *cluster)

@@ -13,6 +13,7 @@ from typing import Literal
 import msgspec
 
 from fauna_operator.model.desired import Promote
+from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.observed import ConfigurationId
@@ -23,7 +24,7 @@ from fauna_operator.model.root_secrets import RootSecretSet
 class Event(msgspec.Struct, frozen=True):
     """The content of a Kubernetes Event. An action's `notice` is emitted once it has succeeded."""
 
-    reason: str
+    reason: EventReason
     message: str
     warning: bool = False
 
@@ -298,7 +299,7 @@ Action = (
 class Blocked(msgspec.Struct, frozen=True):
     """The reason that a rule cannot make progress. It is reported in the conditions."""
 
-    reason: str
+    reason: AnyReason
     message: str
     final: bool = False  # ends planning: no later rule runs
 
@@ -325,7 +326,7 @@ class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
 class Staging(msgspec.Struct, frozen=True):
     """What the planned restarts of a cluster wait for. Waiting is not a fault, unlike `Blocked`."""
 
-    reason: str = ""  # of the condition UpdatePending; "" if no restart is waiting
+    reason: Reason | None = None  # of the condition UpdatePending; None if no restart is waiting
     message: str = ""
     upgrade: Upgrade | None = None
     keeps_template: bool = False  # an upgrade has not begun, so new pods get the previous template
@@ -339,8 +340,8 @@ class Plan(msgspec.Struct, frozen=True):
     actions: tuple[Action, ...] = ()
     rule: str = ""  # name of the rule that ended planning; "" if none did
     blocked: tuple[Blocked, ...] = ()
-    operation_type: str = ""  # the `status.operation.type` that the actions belong to, if any
-    progress_reason: str = ""  # the Progressing reason for the actions; "" for routine maintenance
+    operation_type: OperationType | None = None  # that the actions belong to, if any
+    progress_reason: Reason | None = None  # of Progressing; None for routine maintenance
     waiting: bool = False  # blocked by something that may end at any moment, so poll for it
     staging: Staging = Staging()
 

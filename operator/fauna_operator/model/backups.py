@@ -20,23 +20,29 @@ import msgspec
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition, has_foreign_status
 from fauna_operator.model.dates import LAST_S, epoch
+from fauna_operator.model.enums import (
+    AnyReason,
+    BackupPhase,
+    ConditionStatus,
+    ConditionType,
+    Reason,
+    RecoveryReason,
+)
 from fauna_operator.model.stores import BackupStore
 
 FINALIZER = "fauna.dev/backup-data"
 KIND = "FaunaBackup"
 
-PENDING, RUNNING, COMPLETED, FAILED = "Pending", "Running", "Completed", "Failed"
-TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
-DELETING = "Deleting"  # reported while the data is being deleted; the record does not change
+TERMINAL_PHASES = frozenset({BackupPhase.COMPLETED, BackupPhase.FAILED})
 
 Verify = Literal["None", "Checksum", "Restore"]
 # Each level includes the checks of the levels below it.
 VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
 # The Job's verdicts on the log archive, each with its status of the condition ArchiveVerified.
-ARCHIVE_VERDICTS: Mapping[str, str] = {
-    "Intact": "True",
-    "Damaged": "False",
-    "Incomplete": "Unknown",
+ARCHIVE_VERDICTS: Mapping[str, ConditionStatus] = {
+    Reason.INTACT: "True",
+    Reason.DAMAGED: "False",
+    Reason.INCOMPLETE: "Unknown",
 }
 
 
@@ -108,14 +114,14 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     @property
     def is_rejected_claim(self) -> bool:
         """Whether no data of the earlier resource was found. It says nothing about the cluster."""
-        return self.inherited and self.phase == FAILED
+        return self.inherited and self.phase == BackupPhase.FAILED
 
     @property
-    def phase(self) -> str:
+    def phase(self) -> BackupPhase:
         """The phase that the timestamps and the error imply. It only moves forward."""
         if self.completed_at:
-            return FAILED if self.error else COMPLETED
-        return RUNNING if self.started_at else PENDING
+            return BackupPhase.FAILED if self.error else BackupPhase.COMPLETED
+        return BackupPhase.RUNNING if self.started_at else BackupPhase.PENDING
 
 
 class Claim(msgspec.Struct, frozen=True):
@@ -173,8 +179,8 @@ class Backup(msgspec.Struct, frozen=True):
     record: Record = Record()
     deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
     finalizers: tuple[str, ...] = ()
-    progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
-    reason: str = ""  # the reason of the Ready condition while that is false
+    progress: str = BackupPhase.PENDING  # the phase, then what an unfinished backup is waiting for
+    reason: AnyReason | None = None  # the reason of the Ready condition while that is false
     claim: Claim | None = None  # None once the backup has started or failed
     restore: str = ""  # UID of the FaunaRestore whose safety backup this is
     is_scheduled: bool = False
@@ -185,7 +191,8 @@ class Backup(msgspec.Struct, frozen=True):
         metadata = resource["metadata"]
         deleted_at = metadata.get("deletionTimestamp")
         status = resource.get("status") or {}
-        record, ready = Record.from_resource(resource), find_condition(status, "Ready", "False")
+        record = Record.from_resource(resource)
+        ready = find_condition(status, ConditionType.READY, "False")
         is_blocked = ready.get("reason", record.phase) != record.phase
         return cls(
             name=metadata["name"],
@@ -197,8 +204,8 @@ class Backup(msgspec.Struct, frozen=True):
             spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
             record=record,
             progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
-            reason=ready.get("reason", ""),
-            claim=Claim.from_metadata(metadata) if record.phase == PENDING else None,
+            reason=ready.get("reason"),
+            claim=Claim.from_metadata(metadata) if record.phase == BackupPhase.PENDING else None,
             restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
             is_scheduled=names.SCHEDULE in (metadata.get("labels") or {}),
             deleted=epoch(deleted_at) if deleted_at else None,
@@ -265,16 +272,7 @@ class Recovery(msgspec.Struct, frozen=True):
 
     checked_us: Micros = 0
     windows: tuple[tuple[Micros, Micros], ...] = ()  # the recoverable times, in ascending order
-    reason: Literal[  # why the promised recovery point cannot be restored; "" if it can
-        "",
-        "NoBackup",
-        "BackupDamaged",
-        "ArchiveGap",
-        "ArchiveDamaged",
-        "ArchiveLagging",
-        "StoreUnavailable",
-        "NotChecked",
-    ] = "NotChecked"
+    reason: RecoveryReason = RecoveryReason.NOT_CHECKED
     message: str = ""
     needs_backup: bool = False  # a new backup would remove the reason
     needs_other_keys: bool = False  # some backups are in no window only for lack of their key

@@ -1,13 +1,22 @@
 """Reading and building the `status.conditions` list of a Kubernetes resource."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Literal
 
 from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, Reason
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 
-ConditionState = tuple[str, str, str]  # status ("True", "False" or "Unknown"), reason, message
+ConditionState = tuple[ConditionStatus, AnyReason, str]  # the last is the message
+ConditionStates = dict[ConditionType, ConditionState]
+# The conditions of pods, Jobs and Deployments that the operator reads, besides Ready.
+KubernetesCondition = Literal["Complete", "Failed", "PodScheduled", "ReplicaFailure"]
+
+
+def condition_status(is_true: bool) -> ConditionStatus:  # noqa: FBT001 - a conversion
+    """Return the status of a condition whose value is known."""
+    return "True" if is_true else "False"
 
 
 def has_foreign_status(resource: Mapping[str, Any]) -> bool:
@@ -20,7 +29,7 @@ def has_foreign_status(resource: Mapping[str, Any]) -> bool:
 
 
 def conditions(
-    states: Mapping[str, ConditionState],
+    states: Mapping[ConditionType, ConditionState],
     previous: Iterable[Mapping[str, Any]],
     generation: int,
     now: float,
@@ -36,9 +45,9 @@ def conditions(
         since = old.get("lastTransitionTime") if old.get("status") == status else None
         entries.append(
             {
-                "type": condition_type,
+                "type": str(condition_type),
                 "status": status,
-                "reason": reason,
+                "reason": str(reason),
                 "message": truncated(message),
                 "observedGeneration": generation,
                 "lastTransitionTime": since or iso(now),
@@ -47,7 +56,7 @@ def conditions(
     return entries
 
 
-def readiness(ready: ConditionState, *, stalled: bool) -> dict[str, ConditionState]:
+def readiness(ready: ConditionState, *, stalled: bool) -> ConditionStates:
     """Return the conditions from which kstatus, and therefore Flux, computes a resource's health.
 
     A resource that is not ready is either `Stalled`, because it needs intervention, or
@@ -55,18 +64,23 @@ def readiness(ready: ConditionState, *, stalled: bool) -> dict[str, ConditionSta
     """
     status, reason, message = ready
     if status == "True":
-        return {"Ready": ready}
-    return {"Ready": ready, "Stalled" if stalled else "Reconciling": ("True", reason, message)}
+        return {ConditionType.READY: ready}
+    return {
+        ConditionType.READY: ready,
+        ConditionType.STALLED if stalled else ConditionType.RECONCILING: ("True", reason, message),
+    }
 
 
 def has_quorum(status: Mapping[str, Any]) -> bool:
     """Return whether a FaunaCluster serves reads, even if it has no disk space for writes."""
-    available = find_condition(status, "Available")
-    return available.get("status") == "True" or available.get("reason") == "DiskFull"
+    available = find_condition(status, ConditionType.AVAILABLE)
+    return available.get("status") == "True" or available.get("reason") == Reason.DISK_FULL
 
 
 def find_condition(
-    status: Mapping[str, Any], condition_type: str, value: str | None = None
+    status: Mapping[str, Any],
+    condition_type: ConditionType | KubernetesCondition,
+    value: ConditionStatus | None = None,
 ) -> Mapping[str, Any]:
     """Return the condition of this type from a resource's status, or {} if there is none.
 
@@ -81,4 +95,4 @@ def find_condition(
 
 def is_ready(item: Object) -> bool:
     """Return whether the Ready condition of a pod or node is True."""
-    return find_condition(item.get("status", {}), "Ready").get("status") == "True"
+    return find_condition(item.get("status", {}), ConditionType.READY).get("status") == "True"

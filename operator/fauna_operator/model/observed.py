@@ -20,6 +20,7 @@ from fauna_operator.model.certificates import (
     LoadedCertificates,
 )
 from fauna_operator.model.desired import DEFAULT_IMAGE, Promote, Spec
+from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
@@ -79,9 +80,9 @@ class Job(msgspec.Struct, frozen=True):
     blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
 
     @property
-    def cause(self) -> str:
-        """The reason of `problem`, or "" if there is none."""
-        return self.problem.reason if self.problem is not None else ""
+    def cause(self) -> AnyReason | None:
+        """The reason of `problem`, or None if there is none."""
+        return self.problem.reason if self.problem is not None else None
 
     def progress(self, activity: str) -> str:
         """Describe an unfinished Job, which does `activity` unless it has a problem."""

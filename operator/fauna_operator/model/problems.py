@@ -8,44 +8,55 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.errors import CreateRefused, NameConflict, NotAllowed, OperatorError
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, STARTING_REASONS, container_status
+from fauna_operator.model.enums import AnyReason, ExternalReason, PodReason, Reason
 from fauna_operator.model.objects import Object
 
 DETAIL_CHARS_MAX = 400
 # Part of the API server's message. This rejection has the same status and reason as any other.
 QUOTA_EXCEEDED = "exceeded quota"
-SIDECAR_NOT_READY = "SidecarNotReady"
 # These do not clear until something is corrected. A pod that waits for a node or a volume may start
 # without intervention.
-PERSISTENT_REASONS = frozenset(
+PERSISTENT_REASONS: frozenset[AnyReason] = frozenset(
     {
-        "CrashLoopBackOff",
-        "CreateContainerConfigError",
-        "CreateContainerError",
-        "CreateRefused",
-        "ErrImageNeverPull",
-        "FailedCreate",
-        "ImagePullBackOff",
-        "InvalidImageName",
-        "InvalidPodTemplate",
-        "NameConflict",
-        "NotAllowed",
-        "RunContainerError",
+        PodReason.CRASH_LOOP_BACK_OFF,
+        PodReason.CREATE_CONTAINER_CONFIG_ERROR,
+        PodReason.CREATE_CONTAINER_ERROR,
+        Reason.CREATE_REFUSED,
+        PodReason.ERR_IMAGE_NEVER_PULL,
+        PodReason.FAILED_CREATE,
+        PodReason.IMAGE_PULL_BACK_OFF,
+        PodReason.INVALID_IMAGE_NAME,
+        Reason.INVALID_POD_TEMPLATE,
+        Reason.NAME_CONFLICT,
+        Reason.NOT_ALLOWED,
+        PodReason.RUN_CONTAINER_ERROR,
     }
 )
+ERROR_REASONS: dict[type[OperatorError], Reason] = {
+    CreateRefused: Reason.CREATE_REFUSED,
+    NameConflict: Reason.NAME_CONFLICT,
+    NotAllowed: Reason.NOT_ALLOWED,
+}
 
 
 class Problem(msgspec.Struct, frozen=True):
     """Why the pod, Job or Deployment `name` is not running. `reason` suits a condition."""
 
     name: str
-    reason: str
+    reason: AnyReason
     detail: str = ""
 
     def __str__(self) -> str:
         detail = " ".join(self.detail.split())[:DETAIL_CHARS_MAX]
         return f"{self.name}: {self.reason} {detail}".rstrip()
+
+
+def error_reason(error: OperatorError) -> Reason:
+    """Return the reason of the condition that reports an error."""
+    return ERROR_REASONS.get(type(error), Reason.RECONCILE_FAILED)
 
 
 def creation_failure(manifest: Object, cause: object) -> str:
@@ -59,10 +70,10 @@ def pod_problem(pod: Object) -> Problem | None:
     if "deletionTimestamp" in pod["metadata"]:
         return None
     if scheduled := find_condition(status, "PodScheduled", "False"):
-        reason = scheduled.get("reason") or "Unschedulable"
+        reason = ExternalReason(scheduled.get("reason") or Reason.UNSCHEDULABLE)
         return Problem(name, reason, f"({scheduled.get('message', '')})")
     if status.get("phase") == "Failed" and status.get("reason"):  # the kubelet rejected or ended it
-        return Problem(name, status["reason"], f"({status.get('message', '')})")
+        return Problem(name, ExternalReason(status["reason"]), f"({status.get('message', '')})")
     containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
     containers.sort(key=lambda container: container.get("name") != CONTAINER)
     problem = next(filter(None, (_container_problem(pod, each) for each in containers)), None)
@@ -78,26 +89,28 @@ def _unready_sidecar(pod: Object, containers: list[Object]) -> Problem | None:
     if is_job or not unready or not container_status(pod).get("ready"):
         return None
     detail = f"in container {unready[0]} (its startup or readiness probe has not succeeded)"
-    return Problem(pod["metadata"]["name"], SIDECAR_NOT_READY, detail)
+    return Problem(pod["metadata"]["name"], PodReason.SIDECAR_NOT_READY, detail)
 
 
 def _container_problem(pod: Object, container: Object) -> Problem | None:
     name, state = pod["metadata"]["name"], container.get("state", {})
     waiting, exited = state.get("waiting") or {}, state.get("terminated") or {}
-    reason, subject = waiting.get("reason", ""), f"in container {container.get('name')}"
-    if reason == "CrashLoopBackOff" or exited.get("exitCode"):
+    reason: AnyReason = ExternalReason(waiting.get("reason", ""))
+    subject = f"in container {container.get('name')}"
+    if reason == PodReason.CRASH_LOOP_BACK_OFF or exited.get("exitCode"):
         exited = exited or container.get("lastState", {}).get("terminated") or {}
         last_line = str(exited.get("message", "")).strip().rpartition("\n")[2]
         cause = ": ".join(filter(None, (exited.get("reason"), _summary(last_line))))
         # The kubelet alternates between the states of a crash loop; the reason stays the same.
         restarted = reason or container.get("restartCount")
-        reason = "CrashLoopBackOff" if restarted else "ContainerFailed"
+        reason = PodReason.CRASH_LOOP_BACK_OFF if restarted else PodReason.CONTAINER_FAILED
         return Problem(name, reason, f"{subject} (exit code {exited.get('exitCode')}, {cause})")
     if reason in STARTING_REASONS:
         return None
     if "Image" in reason:
         subject = _image(pod, container)
-    reason = "ImagePullBackOff" if reason == "ErrImagePull" else reason  # these alternate too
+    if reason == PodReason.ERR_IMAGE_PULL:  # these alternate too
+        reason = PodReason.IMAGE_PULL_BACK_OFF
     return Problem(name, reason, f"{subject} ({waiting.get('message', 'no details')})")
 
 

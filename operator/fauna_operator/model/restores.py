@@ -12,20 +12,24 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model.conditions import conditions, readiness
+from fauna_operator.model.conditions import condition_status, conditions, readiness
 from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, RestorePhase
 from fauna_operator.model.limits import bounded
 from fauna_operator.model.objects import Manifest, Object
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.stores import BackupStore
 
-# The phases, in the order in which they can occur.
-PENDING, VALIDATING, SAFETY_BACKUP, CREATING = "Pending", "Validating", "SafetyBackup", "Creating"
-ACCEPTED, FENCING, RESTORING = "Accepted", "Fencing", "Restoring"
-STARTING, SCALING_UP = "Starting", "ScalingUp"
-COMPLETED, FAILED = "Completed", "Failed"
-TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
-CLUSTER_OWNED_PHASES = frozenset({ACCEPTED, FENCING, RESTORING, STARTING, SCALING_UP})
+TERMINAL_PHASES = frozenset({RestorePhase.COMPLETED, RestorePhase.FAILED})
+CLUSTER_OWNED_PHASES = frozenset(
+    {
+        RestorePhase.ACCEPTED,
+        RestorePhase.FENCING,
+        RestorePhase.RESTORING,
+        RestorePhase.STARTING,
+        RestorePhase.SCALING_UP,
+    }
+)
 
 
 LATEST = "latest"  # as a target time: the latest recoverable point
@@ -121,7 +125,7 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     """The status of a FaunaRestore. It is always written in full."""
 
     observed_generation: int = 0
-    phase: str = PENDING
+    phase: RestorePhase = RestorePhase.PENDING
     message: str = ""
     started_at: str = ""
     completed_at: str = ""
@@ -221,7 +225,7 @@ class RestoreRequest(msgspec.Struct, frozen=True):
 
 
 def updated_restore_status(
-    request: RestoreRequest, now: float, *, cause: str = "", **changes: Any
+    request: RestoreRequest, now: float, *, cause: AnyReason | None = None, **changes: Any
 ) -> RestoreStatus:
     """Return the status with `changes` applied and its times and conditions updated.
 
@@ -235,12 +239,16 @@ def updated_restore_status(
         updated = msgspec.structs.replace(updated, started_at=iso(now))
     if updated.phase in TERMINAL_PHASES and not updated.completed_at:
         updated = msgspec.structs.replace(updated, completed_at=iso(now))
-    succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
-    is_stuck = cause in PERSISTENT_REASONS
-    ready = str(succeeded == "True"), cause if is_stuck else updated.phase, updated.message
+    outcomes: dict[RestorePhase, ConditionStatus] = {
+        RestorePhase.COMPLETED: "True",
+        RestorePhase.FAILED: "False",
+    }
+    succeeded = outcomes.get(updated.phase, "Unknown")
+    obstacle = cause if cause in PERSISTENT_REASONS else None
+    ready = condition_status(succeeded == "True"), obstacle or updated.phase, updated.message
     states = {
-        "Succeeded": (succeeded, updated.phase, updated.message),
-        **readiness(ready, stalled=is_stuck or updated.phase == FAILED),
+        ConditionType.SUCCEEDED: (succeeded, updated.phase, updated.message),
+        **readiness(ready, stalled=bool(obstacle) or updated.phase == RestorePhase.FAILED),
     }
     generation = int(request.resource["metadata"].get("generation", 1))
     entries = tuple(conditions(states, before.conditions, generation, now))

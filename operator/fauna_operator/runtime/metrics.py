@@ -19,9 +19,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from fauna_operator.model import names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import BackupPhase, ConditionType, Reason, RestorePhase
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.restores import COMPLETED, PENDING
 from fauna_operator.render.restores import is_automatic
 
 BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0)
@@ -250,7 +250,7 @@ class Metrics:
             newest: dict[Key, float] = {}
             for (namespace, _), item in self._resources.get("FaunaBackup", {}).items():
                 status, cluster = item.get("status") or {}, item["spec"]["clusterRef"]["name"]
-                if status.get("phase") == "Completed" and status.get(entry):
+                if status.get("phase") == BackupPhase.COMPLETED and status.get(entry):
                     key, timestamp = (namespace, cluster), epoch(status[entry])
                     newest[key] = max(timestamp, newest.get(key, 0.0))
             family = _family(name, f"Unix time at which a backup was last {text}.", RESOURCE_LABELS)
@@ -283,10 +283,12 @@ class Metrics:
         }
         for key, item in latest.items():
             status, created = item.get("status") or {}, item["metadata"]["creationTimestamp"]
-            started.add_metric((*key, status.get("phase", PENDING)), epoch(created))
-            if status.get("phase") == COMPLETED and status.get("restoredTime"):
+            started.add_metric((*key, status.get("phase", RestorePhase.PENDING)), epoch(created))
+            if status.get("phase") == RestorePhase.COMPLETED and status.get("restoredTime"):
                 point.add_metric(key, epoch(status["restoredTime"]))
-            if status.get("phase") == COMPLETED and (loss := status.get("possibleDataLoss")):
+            if status.get("phase") == RestorePhase.COMPLETED and (
+                loss := status.get("possibleDataLoss")
+            ):
                 lost.add_metric(key, epoch(loss["until"]) - epoch(loss["after"]))
         yield from (started, point, lost)
 
@@ -298,7 +300,7 @@ class Metrics:
         )
         for key, item in self._resources.get("FaunaScheduledBackup", {}).items():
             for entry in (item.get("status") or {}).get("conditions", ()):
-                if entry["type"] == "Ready" and entry["reason"] != "Scheduled":
+                if entry["type"] == ConditionType.READY and entry["reason"] != Reason.SCHEDULED:
                     blocked.add_metric((*key, entry["reason"]), 1)
         return blocked
 
@@ -309,7 +311,7 @@ class Metrics:
             (*RESOURCE_LABELS, "reason"),
         )
         for key, item in self._resources.get("FaunaDatabase", {}).items():
-            if entry := find_condition(item.get("status") or {}, "Ready"):
+            if entry := find_condition(item.get("status") or {}, ConditionType.READY):
                 ready.add_metric((*key, entry["reason"]), float(entry["status"] == "True"))
         return ready
 

@@ -16,7 +16,9 @@ from contextlib import suppress
 
 from fauna_operator.errors import OperatorError, Stale
 from fauna_operator.model import Blocked
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Key
+from fauna_operator.model.problems import error_reason
 from fauna_operator.runtime.reconciler import BACKOFF_S, Reconciler, backoff_s
 
 log = logging.getLogger(__name__)
@@ -72,15 +74,15 @@ class ReconcileLoop:
             error_type = "Stale"
             log.info("%s: the observed state is out of date, retrying: %s", self._name, error)
             if self._failures >= len(BACKOFF_S):  # too persistent to be a race, so report it
-                self._reconciler.on_error(Blocked("ReconcileFailed", str(error)))
+                self._reconciler.on_error(Blocked(Reason.RECONCILE_FAILED, str(error)))
         except OperatorError as error:
             error_type = type(error).__name__
             log.warning("%s: %s", self._name, error)
-            self._reconciler.on_error(Blocked(error.reason, str(error)))
+            self._reconciler.on_error(Blocked(error_reason(error), str(error)))
         except Exception as error:
             error_type = type(error).__name__
             log.exception("%s: reconcile failed with an internal error", self._name)
-            self._reconciler.on_error(Blocked("ReconcileFailed", f"{error_type}: {error}"))
+            self._reconciler.on_error(Blocked(Reason.RECONCILE_FAILED, f"{error_type}: {error}"))
         self._reconciler.record_duration(time.monotonic() - started_s, error_type)
         if error_type:
             _clear_pending_cancellation()

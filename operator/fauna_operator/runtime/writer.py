@@ -159,7 +159,7 @@ def _event_manifest(
         "reportingController": CONTROLLER,
         "reportingInstance": CONTROLLER,
         "action": "Reconcile",
-        "reason": event.reason,
+        "reason": str(event.reason),
         "type": "Warning" if event.warning else "Normal",
         "note": truncated(event.message),
         "regarding": {"apiVersion": names.API_VERSION, "kind": resource["kind"], **subject},

@@ -23,6 +23,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database, exists
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType
 from support.s3 import S3Server, s3_server
 
 TIMEOUT_S = 600.0
@@ -137,7 +138,7 @@ class BackupEnv:
 
         def reached() -> Json | None:
             resource = self.database.resource()
-            found = find_condition(resource["status"], kind)
+            found = find_condition(resource["status"], ConditionType(kind))
             generation = resource["metadata"]["generation"]
             is_current = found.get("observedGeneration", generation) == generation
             return resource["status"] if is_current and found.get("reason", "") == reason else None

@@ -22,6 +22,7 @@ from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType
 from kind_test_helpers.faults import Faults
 from support.e2e.backups import SECRET, TIMEOUT_S, backup_store
 from support.e2e.terminal import Terminal
@@ -120,7 +121,9 @@ def await_status(site: Database, what: str, check: Callable[[Json], Any]) -> Jso
 def await_reason(site: Database, kind: str, reason: str) -> Json:
     """Wait until a condition has this reason, and return the status."""
     what = f"{kind} to be {reason}"
-    return await_status(site, what, lambda s: find_condition(s, kind).get("reason") == reason)
+    return await_status(
+        site, what, lambda s: find_condition(s, ConditionType(kind)).get("reason") == reason
+    )
 
 
 def await_following(site: Database) -> Json:

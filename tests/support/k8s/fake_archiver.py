@@ -12,6 +12,7 @@ from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.errors import Unreachable
 from fauna_operator.model.backups import ArchiverReport
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Manifest
 from support.k8s.fake_jobs import (
     CLUSTER,
@@ -68,7 +69,7 @@ class ArchivedCluster:
         return status
 
     def condition(self, kind: str) -> Mapping[str, Any]:
-        return find_condition(self.status, kind)
+        return find_condition(self.status, ConditionType(kind))
 
     def restart_operator(self, **options: Any) -> None:
         key, clock = (NAMESPACE, CLUSTER), lambda: self.env.now

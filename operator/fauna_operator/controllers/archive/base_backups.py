@@ -14,14 +14,12 @@ from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model import Create, Delete
 from fauna_operator.model.actions import Event
 from fauna_operator.model.backups import (
-    COMPLETED,
-    FAILED,
     KIND,
-    RUNNING,
     TERMINAL_PHASES,
     Backup,
 )
 from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.enums import BackupPhase, EventReason
 from fauna_operator.render.restores import base_backup
 
 BACKOFF_S, BACKOFF_S_MAX = 30.0, 3_600.0
@@ -45,7 +43,7 @@ def plan_base_backups(observed: Observation, now: float) -> tuple[Create | Delet
 def started_event(action: Create, observed: Observation, now: float) -> Event:
     """Return the Event for the creation of a base backup."""
     name, recovery = action.manifest["metadata"]["name"], observed.recovery(now)
-    return Event("BaseBackupStarted", f"created FaunaBackup {name}: {recovery.message}")
+    return Event(EventReason.BASE_BACKUP_STARTED, f"created FaunaBackup {name}: {recovery.message}")
 
 
 def obstacle(observed: Observation, now: float) -> str:
@@ -54,7 +52,7 @@ def obstacle(observed: Observation, now: float) -> str:
     if not spec.backup.archive.enabled and not spec.backup.auto_restore.enabled:
         return "take a backup"
     for backup in observed.backups:
-        is_running = backup.record.phase == RUNNING and not backup.inherited
+        is_running = backup.record.phase == BackupPhase.RUNNING and not backup.inherited
         is_awaited = backup.name in observed.base_backups and _is_unfinished(backup)
         if backup.deleted is None and (is_running or is_awaited):
             return f"waiting for FaunaBackup {backup.name}"
@@ -90,7 +88,8 @@ def _surplus(observed: Observation, now: float) -> Iterator[Delete]:
     """
     recovery = observed.recovery(now)
     windows = listed_windows(recovery)
-    for phase in (FAILED,) if recovery.needs_other_keys else (COMPLETED, FAILED):
+    failed, completed = BackupPhase.FAILED, BackupPhase.COMPLETED
+    for phase in (failed,) if recovery.needs_other_keys else (completed, failed):
         candidates = [
             backup
             for backup in _base_backups(observed)

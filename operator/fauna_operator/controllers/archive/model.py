@@ -6,7 +6,6 @@ import msgspec
 
 from fauna_operator.model import Authorities, Certificate, Desired, names
 from fauna_operator.model.backups import (
-    COMPLETED,
     ArchiverReport,
     Backup,
     Recovery,
@@ -14,6 +13,7 @@ from fauna_operator.model.backups import (
 )
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import BackupPhase, ConditionType, RecoveryReason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 
@@ -70,7 +70,7 @@ class Observation(msgspec.Struct, frozen=True):
     @property
     def members_stopped(self) -> bool:
         """Whether the cluster's Hibernated condition is true."""
-        return bool(find_condition(self.status, "Hibernated", "True"))
+        return bool(find_condition(self.status, ConditionType.HIBERNATED, "True"))
 
     @property
     def store_hash(self) -> str:
@@ -98,7 +98,7 @@ class Observation(msgspec.Struct, frozen=True):
             return Recovery(message=str(self.archiver_problem or self.no_report))
         found = report.recovery
         checked = found.checked_us / 1e6
-        if found.reason in ("NotChecked", "StoreUnavailable"):
+        if found.reason in (RecoveryReason.NOT_CHECKED, RecoveryReason.STORE_UNAVAILABLE):
             return Recovery(reason=found.reason, message=found.message)
         if abs(now - checked) > CHECK_AGE_S_MAX:
             return Recovery(message="the archiver has not checked the store recently; see its log")
@@ -107,10 +107,10 @@ class Observation(msgspec.Struct, frozen=True):
         if not found.reason and (lost := self._lost_backup(found)):
             why = f"FaunaBackup {lost.name} is damaged or missing in the object store"
             found = msgspec.structs.replace(
-                found, reason="BackupDamaged", message=why, needs_backup=True
+                found, reason=RecoveryReason.BACKUP_DAMAGED, message=why, needs_backup=True
             )
         for backup in self.backups if found.needs_backup else ():
-            is_usable = backup.record.phase == COMPLETED and self.is_in_store(backup)
+            is_usable = backup.record.phase == BackupPhase.COMPLETED and self.is_in_store(backup)
             if is_usable and epoch(backup.record.completed_at) > checked:
                 why = f"the store has not been checked since FaunaBackup {backup.name} completed"
                 return Recovery(message=why)
@@ -124,7 +124,7 @@ class Observation(msgspec.Struct, frozen=True):
         for backup in () if self.archive_enabled else self.backups:
             record = backup.record
             is_stored = self.is_in_store(backup) and backup.deleted is None
-            if record.phase == COMPLETED and record.snapshot_time and is_stored:
+            if record.phase == BackupPhase.COMPLETED and record.snapshot_time and is_stored:
                 was_listed = epoch(record.completed_at) + 1 <= found.checked_us / 1e6
                 if was_listed and epoch(record.snapshot_time) > found.windows[-1][1] / 1e6:
                     return backup

@@ -14,7 +14,6 @@ from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.controllers.archive.observe import observe
 from fauna_operator.controllers.archive.plan import Action, plan
 from fauna_operator.controllers.archive.status import (
-    RECOVERABLE,
     events_for_transition,
     is_routine,
     updated_status,
@@ -24,8 +23,9 @@ from fauna_operator.model import Apply, Create, Delete, Desired, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import ConditionStatus, ConditionType, EventReason, Reason
 from fauna_operator.model.objects import Key, Object
-from fauna_operator.model.problems import Problem
+from fauna_operator.model.problems import Problem, error_reason
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.render.backups import tls_secret
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
@@ -114,7 +114,7 @@ class ArchiveReconciler(Reconciler):
             await Actor(self._kube, writer, desired, now).perform(action)
         except Refused as refused:
             if isinstance(action, Create):
-                event = Event("BaseBackupRefused", str(refused), warning=True)
+                event = Event(EventReason.BASE_BACKUP_REFUSED, str(refused), warning=True)
                 await writer.emit(event, names.labels(desired), now)
             if isinstance(action, Create | Delete):
                 raise
@@ -122,12 +122,14 @@ class ArchiveReconciler(Reconciler):
             name = action.manifest["metadata"]["name"] if isinstance(action, Apply) else action.name
             for_certificate = name == tls_secret(desired.name)
             if not for_certificate and name != f"{desired.name}-archive":
-                event = Event("ReplayerRefused", f"cannot {action}: {refused}", warning=True)
+                event = Event(
+                    EventReason.REPLAYER_REFUSED, f"cannot {action}: {refused}", warning=True
+                )
                 if event != self._replayer_refusal:
                     await writer.emit(event, names.labels(desired), now)
                 self._replayer_refusal = event
                 return observed
-            reason = "CreateRefused" if refused.code else refused.reason
+            reason = Reason.CREATE_REFUSED if refused.code else error_reason(refused)
             problem = Problem(name, reason, f"({refused})")
             return msgspec.structs.replace(
                 observed,
@@ -159,7 +161,7 @@ class ArchiveReconciler(Reconciler):
             await writer.emit(event, names.labels(desired), now)
 
 
-def _is_settling(status: Object, value: str, now: float) -> bool:
+def _is_settling(status: Object, value: ConditionStatus, now: float) -> bool:
     """Return whether the condition Recoverable has recently become `value`."""
-    since = find_condition(status, RECOVERABLE, value).get("lastTransitionTime", "")
+    since = find_condition(status, ConditionType.RECOVERABLE, value).get("lastTransitionTime", "")
     return bool(since) and 0 <= now - epoch(since) < SETTLING_S

@@ -6,7 +6,7 @@ Invariants:
   They outlast a missing report, together with the time of their check.
 
 Note: the status of a FaunaCluster has two writers. This controller writes only `status.backup` and
-`CONDITIONS`, by compare-and-set, and preserves everything else.
+`ARCHIVE_CONDITIONS`, by compare-and-set, and preserves everything else.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,28 +14,40 @@ from collections.abc import Iterable, Iterator
 from fauna_operator.controllers.archive.base_backups import obstacle
 from fauna_operator.controllers.archive.model import Observation, listed_windows
 from fauna_operator.model.actions import Event
-from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES, Backup, Recovery
-from fauna_operator.model.conditions import ConditionState, conditions, find_condition
+from fauna_operator.model.backups import TERMINAL_PHASES, Backup, Recovery
+from fauna_operator.model.conditions import (
+    ConditionState,
+    ConditionStates,
+    conditions,
+    find_condition,
+)
 from fauna_operator.model.dates import epoch, exact_iso, iso
+from fauna_operator.model.enums import (
+    ARCHIVE_CONDITIONS,
+    BackupPhase,
+    ConditionType,
+    EventReason,
+    Reason,
+    RecoveryReason,
+)
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Manifest, Object
 
-CONDITIONS = BACKUP_HEALTHY, ARCHIVE_HEALTHY, RECOVERABLE = (
-    "BackupHealthy",
-    "ArchiveHealthy",
-    "Recoverable",
-)
 CHECK_FIELDS = ("checkedTime", "firstRecoverableTime", "lastRecoverableTime", "recoverableRanges")
 STORE_FIELDS = (*CHECK_FIELDS, "checkedStore", "baseBackupAttempts", "lastBaseBackupTime")
 CAUSE_BYTES_MAX = 700  # leaves room in a condition's message for the next step
-HIBERNATED = "Unknown", "Hibernated", "the store is checked again after hibernation"
+HIBERNATED: ConditionState = (
+    "Unknown",
+    Reason.HIBERNATED,
+    "the store is checked again after hibernation",
+)
 
 
 def updated_status(observed: Observation, now: float, *, attempted: bool = False) -> Manifest:
     """Return the cluster's whole status. `attempted` means that the plan creates a base backup."""
     before, states = observed.status, _condition_states(observed, now)
     entries = before.get("conditions") or []
-    others = [entry for entry in entries if entry["type"] not in CONDITIONS]
+    others = [entry for entry in entries if entry["type"] not in ARCHIVE_CONDITIONS]
     positions = {entry["type"]: index for index, entry in enumerate(entries)}
     merged = sorted(
         [*others, *conditions(states, entries, observed.desired.generation, now)],
@@ -66,13 +78,21 @@ def is_routine(before: Object, after: Object) -> bool:
 
 def events_for_transition(before: Object, after: Object) -> Iterator[Event]:
     """Yield an Event if the cluster has become recoverable, or is not for a new cause."""
-    old, new = find_condition(before, RECOVERABLE), find_condition(after, RECOVERABLE)
-    if new.get("reason") in (old.get("reason"), None, "NotChecked", "Hibernated"):
+    old, new = (
+        find_condition(before, ConditionType.RECOVERABLE),
+        find_condition(after, ConditionType.RECOVERABLE),
+    )
+    if new.get("reason") in (
+        old.get("reason"),
+        None,
+        RecoveryReason.NOT_CHECKED,
+        Reason.HIBERNATED,
+    ):
         return
     if new["status"] == "True":
-        yield Event(RECOVERABLE, new["message"])
+        yield Event(EventReason.RECOVERABLE, new["message"])
     else:
-        yield Event("NotRecoverable", f"{new['reason']}: {new['message']}", warning=True)
+        yield Event(EventReason.NOT_RECOVERABLE, f"{new['reason']}: {new['message']}", warning=True)
 
 
 def _store_fields(observed: Observation, now: float, *, attempted: bool) -> Manifest:
@@ -100,24 +120,27 @@ def _latest_backups(backups: Iterable[Backup]) -> dict[str, str]:
     summary: dict[str, str] = {}
     by_time = sorted(backups, key=lambda backup: (backup.record.completed_at, backup.name))
     for backup in by_time:
-        if backup.record.phase == COMPLETED:
+        if backup.record.phase == BackupPhase.COMPLETED:
             summary["lastSuccessfulName"] = backup.name
             summary["lastSuccessfulTime"] = backup.record.completed_at
-        elif backup.record.phase == FAILED:
+        elif backup.record.phase == BackupPhase.FAILED:
             summary["lastFailedName"] = backup.name
             summary["lastFailedTime"] = backup.record.completed_at
     verified = [backup.record.verified_at for backup in by_time if backup.record.verified_at]
     return {**summary, "lastVerifiedTime": max(verified)} if verified else summary
 
 
-def _condition_states(observed: Observation, now: float) -> dict[str, ConditionState]:
-    states, recovery = {}, observed.recovery(now)
+def _condition_states(observed: Observation, now: float) -> ConditionStates:
+    states: ConditionStates = {}
+    recovery = observed.recovery(now)
     if observed.uses_backups:
-        states[BACKUP_HEALTHY] = _backup_health(observed, recovery)
+        states[ConditionType.BACKUP_HEALTHY] = _backup_health(observed, recovery)
     if observed.needs_archiver:
-        states[RECOVERABLE] = _recoverable(observed, recovery, now)
+        states[ConditionType.RECOVERABLE] = _recoverable(observed, recovery, now)
     if observed.archive_enabled:
-        states[ARCHIVE_HEALTHY] = _archive_health(observed, states[RECOVERABLE])
+        states[ConditionType.ARCHIVE_HEALTHY] = _archive_health(
+            observed, states[ConditionType.RECOVERABLE]
+        )
     return states
 
 
@@ -125,9 +148,13 @@ def _recoverable(observed: Observation, recovery: Recovery, now: float) -> Condi
     if observed.members_stopped:
         return HIBERNATED
     if not recovery.reason and observed.archive_enabled:
-        return "True", "Archiving", "the store holds a backup and the log up to the last minute"
+        return (
+            "True",
+            Reason.ARCHIVING,
+            "the store holds a backup and the log up to the last minute",
+        )
     if not recovery.reason:
-        return "True", "BackupAvailable", "the store holds the newest backup"
+        return "True", Reason.BACKUP_AVAILABLE, "the store holds the newest backup"
     message = truncated(recovery.message, CAUSE_BYTES_MAX)
     if recovery.needs_backup:
         message += f"; {obstacle(observed, now) or 'the operator is taking a backup'}"
@@ -139,7 +166,7 @@ def _archive_health(observed: Observation, recoverable: ConditionState) -> Condi
     if recoverable[0] == "False" and (problem := observed.archiver_problem):
         return "False", problem.reason, str(problem)
     if recoverable[0] == "True":
-        return "True", "Archiving", "committed log entries are archived within a minute"
+        return "True", Reason.ARCHIVING, "committed log entries are archived within a minute"
     return recoverable
 
 
@@ -152,19 +179,27 @@ def _backup_health(observed: Observation, recovery: Recovery) -> ConditionState:
         return state
     if observed.members_stopped:
         return HIBERNATED
-    if recovery.reason == "NotChecked":
+    if recovery.reason == RecoveryReason.NOT_CHECKED:
         return "Unknown", recovery.reason, f"{state[2]}, but {recovery.message}"
-    is_contradicted = recovery.reason in ("NoBackup", "BackupDamaged", "StoreUnavailable")
+    is_contradicted = recovery.reason in (
+        RecoveryReason.NO_BACKUP,
+        RecoveryReason.BACKUP_DAMAGED,
+        RecoveryReason.STORE_UNAVAILABLE,
+    )
     return ("False", recovery.reason, recovery.message) if is_contradicted else state
 
 
 def _latest_outcome(backups: Iterable[Backup]) -> ConditionState:
     ended = [backup for backup in backups if backup.record.phase in TERMINAL_PHASES]
     if not ended:
-        return "Unknown", "NoBackup", "no backup has finished yet"
+        return "Unknown", RecoveryReason.NO_BACKUP, "no backup has finished yet"
     last = max(ended, key=lambda backup: (epoch(backup.record.completed_at), backup.name))
-    if last.record.phase == FAILED:
-        return "False", "LastBackupFailed", f"FaunaBackup {last.name} failed: {last.record.error}"
+    if last.record.phase == BackupPhase.FAILED:
+        return (
+            "False",
+            Reason.LAST_BACKUP_FAILED,
+            f"FaunaBackup {last.name} failed: {last.record.error}",
+        )
     if not last.record.verified_at:
-        return "False", "NotVerified", f"FaunaBackup {last.name} was not verified"
-    return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"
+        return "False", Reason.NOT_VERIFIED, f"FaunaBackup {last.name} was not verified"
+    return "True", Reason.LAST_BACKUP_VERIFIED, f"FaunaBackup {last.name} is complete and verified"

@@ -16,13 +16,12 @@ from fauna_operator.controllers.backup.status import status
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete, Event
 from fauna_operator.model.backups import (
-    COMPLETED,
-    FAILED,
     FINALIZER,
     Backup,
     Record,
     record_annotation,
 )
+from fauna_operator.model.enums import BackupPhase, EventReason
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter
 
@@ -30,15 +29,16 @@ from fauna_operator.runtime.writer import ResourceWriter
 def event_for_action(action: Action) -> Event | None:
     """Return the Event for a completed action, or None if the action is routine."""
     match action:
-        case PersistRecord(record=record) if record.phase == COMPLETED:
+        case PersistRecord(record=record) if record.phase == BackupPhase.COMPLETED:
             verification = f"verified: {record.verified}" if record.verified_at else "not verified"
             return Event(
-                "BackupSucceeded", f"{record.size} at index {record.snapshot_index}, {verification}"
+                EventReason.BACKUP_SUCCEEDED,
+                f"{record.size} at index {record.snapshot_index}, {verification}",
             )
-        case PersistRecord(record=record) if record.phase == FAILED:
-            return Event("BackupFailed", record.error, warning=True)
+        case PersistRecord(record=record) if record.phase == BackupPhase.FAILED:
+            return Event(EventReason.BACKUP_FAILED, record.error, warning=True)
         case RemoveFinalizer(why=why, data_retained=True):
-            return Event("BackupDataRetained", why, warning=True)
+            return Event(EventReason.BACKUP_DATA_RETAINED, why, warning=True)
     return None
 
 

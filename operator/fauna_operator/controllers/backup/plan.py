@@ -27,7 +27,6 @@ from fauna_operator.model import Job, names
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.backups import (
     ARCHIVE_VERDICTS,
-    COMPLETED,
     TERMINAL_PHASES,
     VERIFY_LEVELS,
     Backup,
@@ -38,6 +37,7 @@ from fauna_operator.model.backups import (
 )
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.policy import OperatorPolicy
@@ -89,7 +89,7 @@ class View:
         if not record.inherited:
             return True
         return (
-            record.phase == COMPLETED
+            record.phase == BackupPhase.COMPLETED
             and cluster is not None
             and storage is not None
             and self.storage_is_allowed
@@ -124,7 +124,7 @@ def stop_when_namespace_terminates(view: View) -> RuleResult:
         return None
     if view.backup.has_finalizer:
         return (_retain(view, "the namespace is terminating"),)
-    return _wait("NamespaceTerminating", "the namespace is being deleted")
+    return _wait(Reason.NAMESPACE_TERMINATING, "the namespace is being deleted")
 
 
 def delete_orphaned_jobs(view: View) -> RuleResult:
@@ -142,7 +142,7 @@ def stop_job_when_deleted(view: View) -> RuleResult:
         return (_delete(job, "the backup is being deleted"),)
     if view.observed.active_pods:
         return _wait(
-            "Deleting",
+            Reason.DELETING,
             f"{view.observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
         )
     return None
@@ -153,7 +153,7 @@ def remove_finalizer(view: View) -> RuleResult:
     if view.backup.deleted is None:
         return None
     if not view.backup.has_finalizer:
-        return _wait("Deleting", "waiting for the finalizers of other controllers")
+        return _wait(Reason.DELETING, "waiting for the finalizers of other controllers")
     backup, job = view.backup, view.observed.delete_job
     reasons = (
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
@@ -175,7 +175,7 @@ def delete_data(view: View) -> RuleResult:
         return None
     job = view.observed.delete_job
     if view.observed.restores:
-        return _wait("InUse", f"{view.observed.restores[0]} is reading this backup")
+        return _wait(Reason.IN_USE, f"{view.observed.restores[0]} is reading this backup")
     backup, cluster = view.backup, view.observed.cluster
     if cluster is not None and view.policy.restrictions.image_error(backup.record.image, {}):
         backup = msgspec.structs.replace(backup, record=with_pod_settings(backup.record, cluster))
@@ -185,7 +185,7 @@ def delete_data(view: View) -> RuleResult:
         return (_delete(job, SUPERSEDED),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
-    return _wait_for_job(job, "Deleting", "deleting the data")
+    return _wait_for_job(job, Reason.DELETING, "deleting the data")
 
 
 def stop_when_finished(view: View) -> RuleResult:
@@ -214,11 +214,11 @@ def record_claim(view: View) -> RuleResult:
     name, advice = backup.spec.cluster_ref.name, "or restore from it with spec.source.external"
     if cluster is None:
         why = f"FaunaCluster {name} not found; create it to have this backup verified, {advice}"
-        return _wait("NoCluster", why)
+        return _wait(Reason.NO_CLUSTER, why)
     place = _claimed_place(view, claim, cluster)
     if place is None:
         return _wait(
-            "NotAllowed",
+            Reason.NOT_ALLOWED,
             f"the annotation {names.RECORD} does not describe a backup of this name in the storage "
             f"of FaunaCluster {name}; delete this FaunaBackup, {advice}",
         )
@@ -284,7 +284,7 @@ def _start_blocker(view: View) -> Blocked | None:
     """Return why the backup cannot start yet, or None if it can."""
     name, cluster = view.backup.spec.cluster_ref.name, view.observed.cluster
     if cluster is None:
-        return _wait("NoCluster", f"FaunaCluster {name} not found")
+        return _wait(Reason.NO_CLUSTER, f"FaunaCluster {name} not found")
     unavailable = not cluster.available and not view.backup.spec.allow_unhealthy_cluster
     no_storage = f"no storage is configured: set spec.backup.storage of FaunaCluster {name}"
     overridden = (
@@ -292,11 +292,15 @@ def _start_blocker(view: View) -> Blocked | None:
         "spec.backup.allowStorageOverride in the FaunaCluster"
     )
     return _first_blocker(
-        (cluster.hibernated, "ClusterHibernated", f"FaunaCluster {name} is hibernated; resume it"),
-        (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
-        (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
-        (view.storage is None, "NoStorage", no_storage),
-        (not view.storage_is_allowed, "NotAllowed", overridden),
+        (
+            cluster.hibernated,
+            Reason.CLUSTER_HIBERNATED,
+            f"FaunaCluster {name} is hibernated; resume it",
+        ),
+        (not cluster.cluster_id, Reason.NO_MEMBERS, f"FaunaCluster {name} has no identity yet"),
+        (not cluster.hosts, Reason.NO_MEMBERS, f"FaunaCluster {name} has no members yet"),
+        (view.storage is None, Reason.NO_STORAGE, no_storage),
+        (not view.storage_is_allowed, Reason.NOT_ALLOWED, overridden),
     ) or _job_blocker(view, cluster, view.storage, unavailable=unavailable)
 
 
@@ -314,15 +318,15 @@ def _job_blocker(
         cluster.image, cluster.pod_template.get("spec", {})
     )
     return _first_blocker(
-        (bool(forbidden), "NotAllowed", forbidden),
-        (bool(cluster.template_error), "InvalidPodTemplate", cluster.template_error),
-        (unavailable, "ClusterUnavailable", f"FaunaCluster {cluster.name} is not Available"),
-        (bool(view.observed.missing), "DependencyMissing", view.observed.missing),
-        (queues and bool(running), "Waiting", f"FaunaBackup {', '.join(running)} is running"),
+        (bool(forbidden), Reason.NOT_ALLOWED, forbidden),
+        (bool(cluster.template_error), Reason.INVALID_POD_TEMPLATE, cluster.template_error),
+        (unavailable, Reason.CLUSTER_UNAVAILABLE, f"FaunaCluster {cluster.name} is not Available"),
+        (bool(view.observed.missing), Reason.DEPENDENCY_MISSING, view.observed.missing),
+        (queues and bool(running), Reason.WAITING, f"FaunaBackup {', '.join(running)} is running"),
     )
 
 
-def _first_blocker(*reasons: tuple[bool, str, str]) -> Blocked | None:
+def _first_blocker(*reasons: tuple[bool, Reason, str]) -> Blocked | None:
     return next((_wait(reason, message) for applies, reason, message in reasons if applies), None)
 
 
@@ -337,7 +341,7 @@ def ensure_job(view: View) -> RuleResult:
         return (_failed(view, f"FaunaCluster {spec.cluster_ref.name} was deleted"),)
     if observed.active_pods:  # left over from a deleted Job
         return _wait(
-            "Running",
+            BackupPhase.RUNNING,
             f"{observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
         )
     return (Create(backup_job(view.backup, observed.cluster, view.remaining_s)),)
@@ -355,7 +359,7 @@ def record_outcome(view: View) -> RuleResult:
             return (_delete(job, SUPERSEDED),)
     if job.state == "Running" or job.deleting:
         verb = "verifying" if view.backup.inherited else "taking"
-        return _wait_for_job(job, "Running", f"{verb} the backup")
+        return _wait_for_job(job, BackupPhase.RUNNING, f"{verb} the backup")
     if job.state == "Failed":
         return (_failed(view, job.message or job.reason),)
     if "backup_id" not in job.result:
@@ -456,11 +460,11 @@ def _retain(view: View, why: str) -> RemoveFinalizer:
     return RemoveFinalizer(f"{why}; the data is retained at {view.location}", data_retained=True)
 
 
-def _wait(reason: str, message: str) -> Blocked:
+def _wait(reason: AnyReason, message: str) -> Blocked:
     return Blocked(reason, message, final=True)
 
 
-def _wait_for_job(job: Job, reason: str, activity: str) -> Blocked:
+def _wait_for_job(job: Job, reason: AnyReason, activity: str) -> Blocked:
     if job.problem is not None:
         return _wait(job.problem.reason, str(job.problem))
     return _wait(reason, f"Job {job.name} is {activity}")

@@ -11,16 +11,20 @@ import msgspec
 from fauna_operator.model.actions import Blocked
 from fauna_operator.model.backups import (
     ARCHIVE_VERDICTS,
-    COMPLETED,
-    DELETING,
-    FAILED,
     Backup,
     Record,
 )
-from fauna_operator.model.conditions import ConditionState, conditions, readiness
+from fauna_operator.model.conditions import ConditionState, condition_status, conditions, readiness
+from fauna_operator.model.enums import BackupPhase, ConditionType, Reason
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 Status = dict[str, Any]
+
+STALLED_REASONS = PERSISTENT_REASONS | {BackupPhase.FAILED, Reason.NO_STORAGE}
+VERIFIED_MESSAGES = {
+    Reason.CHECKSUM: "every part was read back and matches its checksum",
+    Reason.RESTORE: "a test restore into a scratch directory produced the expected state hash",
+}
 
 
 def status(
@@ -36,44 +40,54 @@ def status(
     # status.
     fields: Status = msgspec.json.decode(msgspec.json.encode(record))
     succeeded = _succeeded(record, blocked)
-    ready = str(succeeded[0] == "True"), succeeded[1], succeeded[2]
+    ready = condition_status(succeeded[0] == "True"), succeeded[1], succeeded[2]
     if backup.deleted is not None:
-        ready = ("False", blocked.reason, blocked.message) if blocked else ("False", DELETING, "")
+        ready = (
+            ("False", blocked.reason, blocked.message)
+            if blocked
+            else ("False", BackupPhase.DELETING, "")
+        )
     states = {
-        "Succeeded": succeeded,
-        "Verified": _verified(backup, record),
-        **readiness(ready, stalled=ready[1] in (FAILED, "NoStorage", *PERSISTENT_REASONS)),
+        ConditionType.SUCCEEDED: succeeded,
+        ConditionType.VERIFIED: _verified(backup, record),
+        **readiness(ready, stalled=ready[1] in STALLED_REASONS),
     }
     if verdict := ARCHIVE_VERDICTS.get(record.archive_check):
-        states["ArchiveVerified"] = verdict, record.archive_check, record.archive_check_message
+        states[ConditionType.ARCHIVE_VERIFIED] = (
+            verdict,
+            Reason(record.archive_check),
+            record.archive_check_message,
+        )
+    is_deleting = backup.deleted is not None and backup.has_finalizer
     return {
         **fields,
         "observedGeneration": backup.generation,
         "observedUID": backup.uid,
-        "phase": DELETING if backup.deleted is not None and backup.has_finalizer else record.phase,
+        "phase": BackupPhase.DELETING if is_deleting else record.phase,
         "conditions": conditions(states, before.get("conditions", ()), backup.generation, now),
     }
 
 
 def _succeeded(record: Record, blocked: Blocked | None) -> ConditionState:
-    if record.phase == COMPLETED:
-        return "True", COMPLETED, f"{record.parts} parts, {record.size}, at {record.uri}"
-    if record.phase == FAILED:
-        return "False", FAILED, record.error
+    if record.phase == BackupPhase.COMPLETED:
+        return (
+            "True",
+            BackupPhase.COMPLETED,
+            f"{record.parts} parts, {record.size}, at {record.uri}",
+        )
+    if record.phase == BackupPhase.FAILED:
+        return "False", BackupPhase.FAILED, record.error
     if blocked is not None:
         return "Unknown", blocked.reason, blocked.message
     return "Unknown", record.phase, ""
 
 
 def _verified(backup: Backup, record: Record) -> ConditionState:
-    if record.phase == COMPLETED and record.verified_at:
-        messages = {
-            "Checksum": "every part was read back and matches its checksum",
-            "Restore": "a test restore into a scratch directory produced the expected state hash",
-        }
-        return "True", record.verified, messages[record.verified]
+    if record.phase == BackupPhase.COMPLETED and record.verified_at:
+        level = Reason(record.verified)
+        return "True", level, VERIFIED_MESSAGES[level]
     if backup.spec.verify == "None":
-        return "False", "VerificationDisabled", "spec.verify is None"
-    if record.phase == FAILED:
-        return "False", FAILED, "the backup failed"
-    return "False", "Pending", ""
+        return "False", Reason.VERIFICATION_DISABLED, "spec.verify is None"
+    if record.phase == BackupPhase.FAILED:
+        return "False", BackupPhase.FAILED, "the backup failed"
+    return "False", BackupPhase.PENDING, ""

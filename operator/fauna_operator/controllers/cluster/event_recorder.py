@@ -17,6 +17,7 @@ from fauna_operator.controllers.cluster.status.events import (
 )
 from fauna_operator.model import Action, Desired, RotateCa, UpdateRestoreStatus, names
 from fauna_operator.model.actions import Event
+from fauna_operator.model.enums import EventReason
 from fauna_operator.runtime.writer import ResourceWriter
 
 EVENTS_PER_REASON_MAX = 10
@@ -27,7 +28,7 @@ class EventRecorder:
     """Writes the Events of one FaunaCluster, with rate limiting."""
 
     def __init__(self) -> None:
-        self._emitted_at_s: dict[str, deque[float]] = {}
+        self._emitted_at_s: dict[EventReason, deque[float]] = {}
         self._leader = ""
 
     async def record_action(self, writer: ResourceWriter, desired: Desired, action: Action) -> None:
@@ -60,7 +61,9 @@ class EventRecorder:
             await self._emit(
                 writer,
                 desired,
-                Event("LeaderChanged", f"leader changed from {self._leader} to {leader}"),
+                Event(
+                    EventReason.LEADER_CHANGED, f"leader changed from {self._leader} to {leader}"
+                ),
             )
         self._leader = leader or self._leader
 

@@ -42,9 +42,8 @@ from fauna_operator.controllers.cluster.observe.standby import (
 from fauna_operator.controllers.cluster.observe.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.observe.timers import Timers
 from fauna_operator.controllers.cluster.plan import plan
-from fauna_operator.controllers.cluster.plan.staging import QUEUED
 from fauna_operator.controllers.cluster.status.root_secret import unconfirmed_members
-from fauna_operator.controllers.cluster.status.status import UNOBSERVED, status, unobserved_status
+from fauna_operator.controllers.cluster.status.status import status, unobserved_status
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Action,
@@ -56,6 +55,7 @@ from fauna_operator.model import (
     PromoteCluster,
     names,
 )
+from fauna_operator.model.enums import ClusterPhase, Reason
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.model.observed import PromotionResponse
 from fauna_operator.model.problems import QUOTA_EXCEEDED
@@ -217,7 +217,7 @@ class ClusterReconciler(Reconciler):
             return plan(desired, complete, now, self._policy)
 
         decision = decide()
-        if decision.staging.reason == QUEUED:
+        if decision.staging.reason == Reason.WAITING_FOR_OTHER_CLUSTERS:
             await self._fleet.refresh(now)
             decision = decide()
         self._fleet.record(self._key, decision.staging.upgrade, now)
@@ -256,7 +256,7 @@ class ClusterReconciler(Reconciler):
         stored = resource.get("status") or {}
         # Written only once, because the message may differ each time and a write wakes us.
         is_due = self._failed_observations >= FAILED_OBSERVATIONS_MAX
-        if is_due and self._last_error and stored.get("phase") != UNOBSERVED:
+        if is_due and self._last_error and stored.get("phase") != ClusterPhase.UNOBSERVED:
             generation = resource["metadata"].get("generation", 1)
             unknown = unobserved_status(stored, generation, self._last_error, self._now())
             writer = self._writer_for(resource)

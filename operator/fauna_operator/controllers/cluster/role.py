@@ -17,23 +17,22 @@ from fauna_operator.model import Desired, MemberResponse, Observed, names
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.dates import exact_iso
 from fauna_operator.model.desired import Promote
+from fauna_operator.model.enums import ExternalReason, Reason, ReplayReason
 from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.observed import ReplayReport
 
-REPLAYING = "Replaying"  # the type of a standby's condition, and its reason while it is true
-NO_REPLAYER = "NoReplayer"
 REPORT_AGE_MS_MAX = 15_000  # a replayer reports about once a second
 LAG_STEP_S = 10  # a smaller change of the lag is not worth a status write
 # The reasons of Replaying that last until someone intervenes.
 STOP_REASONS = (
-    "ArchiveGap",
-    "Diverged",
-    "KeyRefused",
-    "SecondWriter",
-    "SegmentDamaged",
-    "SourceReplaced",
-    "SourceRestored",
-    "UnsupportedFeatureLevel",
+    ReplayReason.ARCHIVE_GAP,
+    ReplayReason.DIVERGED,
+    ReplayReason.KEY_REFUSED,
+    ReplayReason.SECOND_WRITER,
+    ReplayReason.SEGMENT_DAMAGED,
+    ReplayReason.SOURCE_REPLACED,
+    ReplayReason.SOURCE_RESTORED,
+    ReplayReason.UNSUPPORTED_FEATURE_LEVEL,
 )
 
 
@@ -161,14 +160,13 @@ def replay_report(observed: Observed) -> ReplayReport | None:
 def replaying(desired: Desired, observed: Observed) -> ConditionState:
     """Return the condition Replaying of a standby."""
     if observed.leader is None:
-        return "Unknown", "NoLeader", "the state of the replay is unknown"
+        return "Unknown", Reason.NO_LEADER, "the state of the replay is unknown"
     if desired.spec.standby_source is None:
-        return "False", "NoSource", "the standby follows nothing; set spec.standby.source"
+        return "False", Reason.NO_SOURCE, "the standby follows nothing; set spec.standby.source"
     if (report := replay_report(observed)) is None:
         silent = f"Deployment {names.replayer(desired.name)} has not reported to the leader"
         cause = observed.replayer_problem or "if that lasts, see its log and this cluster's events"
-        return "False", NO_REPLAYER, f"{silent}; {cause}"
-    reason = report.state.title().replace("_", "")
-    if reason == REPLAYING:
-        return "True", REPLAYING, "the standby applies the log archive of its source"
-    return "False", reason, report.message
+        return "False", Reason.NO_REPLAYER, f"{silent}; {cause}"
+    if report.state == "replaying":
+        return "True", ReplayReason.REPLAYING, "the standby applies the log archive of its source"
+    return "False", ExternalReason(report.state.title().replace("_", "")), report.message

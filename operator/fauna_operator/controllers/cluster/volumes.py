@@ -11,6 +11,7 @@ import math
 from fauna_operator.model import Desired, Observed, Pvc
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.enums import Reason
 
 HEALTHY, NEARLY_FULL, FULL = "Healthy", "NearlyFull", "Full"
 # A volume becomes nearly full below the first share of available space, and stays so up to the
@@ -122,7 +123,7 @@ def members_refusing_snapshots(observed: Observed) -> list[int]:
     return sorted(key for key in responses if responses[key].disk.snapshot_lacking_bytes)
 
 
-def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | None:
+def space_shortage(desired: Desired, observed: Observed) -> tuple[Reason, str] | None:
     """Return a reason and a message that name the full and nearly full PVCs, or None."""
     states = {pvc.name: volume_state(observed, pvc.member_id) for pvc in in_use(desired, observed)}
     parts = [
@@ -134,7 +135,7 @@ def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | No
         return None
     if refusing := members_refusing_snapshots(observed):
         parts.append(f"members {refusing} have no space for the snapshot that they need")
-    reason = "VolumeFull" if FULL in states.values() else "VolumeNearlyFull"
+    reason = Reason.VOLUME_FULL if FULL in states.values() else Reason.VOLUME_NEARLY_FULL
     return reason, "; ".join([*parts, _remedy(desired, observed)])
 
 
@@ -142,13 +143,13 @@ def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
     """Return the VolumesReady condition: whether every volume has its size and has free space."""
     size, shortage = target_size(desired, observed), space_shortage(desired, observed)
     if refusal := _refusal(desired, observed):
-        return "False", "ResizeRefused", shortage[1] if shortage else refusal
+        return "False", Reason.RESIZE_REFUSED, shortage[1] if shortage else refusal
     if shortage:
         return "False", *shortage
     if too_small := _too_small(desired, observed):
         capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
-        return "False", "Resizing", f"resizing to {size}: {capacities}"
-    return "True", "SizeMatchesSpec", ""
+        return "False", Reason.RESIZING, f"resizing to {size}: {capacities}"
+    return "True", Reason.SIZE_MATCHES_SPEC, ""
 
 
 def _remedy(desired: Desired, observed: Observed) -> str:

@@ -27,6 +27,7 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import Blocked, Desired, names
 from fauna_operator.model.conditions import is_ready
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.model.root_secrets import stored_root_secrets
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of
@@ -78,11 +79,11 @@ class Observer:
         name = database.spec.cluster_ref.name
         resource = await self._kube.get(names.KIND, database.namespace, name)
         if resource is None or "deletionTimestamp" in resource["metadata"]:
-            missing = Blocked("ClusterNotFound", f"FaunaCluster {name} does not exist")
+            missing = Blocked(Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} does not exist")
             return msgspec.structs.replace(observed, unavailable=missing, is_managed=False), None
         if database.deleting and await is_terminating(self._kube, database.namespace):
             ending = Blocked(
-                "ClusterNotFound", f"FaunaCluster {name} is deleted with its namespace"
+                Reason.CLUSTER_NOT_FOUND, f"FaunaCluster {name} is deleted with its namespace"
             )
             return msgspec.structs.replace(observed, unavailable=ending, is_managed=False), None
         if duplicate := await self._duplicate(database):
@@ -100,7 +101,7 @@ class Observer:
         observed = msgspec.structs.replace(observed, timeline=timeline, address=address)
         if status.get("role") == names.STANDBY:
             why = f"FaunaCluster {name} is a standby; the spec is applied after its promotion"
-            standby = Blocked("ClusterIsStandby", why)
+            standby = Blocked(Reason.CLUSTER_IS_STANDBY, why)
             return msgspec.structs.replace(observed, unavailable=standby), None
         contents = await self._contents(connection, database, observed, timeline)
         return msgspec.structs.replace(observed, contents=contents), connection
@@ -138,12 +139,12 @@ class Observer:
         message = (
             f"FaunaDatabase {oldest} already declares database {spec.name}; delete one of them"
         )
-        return Blocked("DuplicateDatabase", message)
+        return Blocked(Reason.DUPLICATE_DATABASE, message)
 
     async def _connect(self, cluster: Desired) -> tuple[Connection, str] | Blocked:
         """Return a connection to a ready member, and the CA certificate for clients or ""."""
         if cluster.spec.hibernated:
-            return Blocked("ClusterHibernated", f"FaunaCluster {cluster.name} is hibernated")
+            return Blocked(Reason.CLUSTER_HIBERNATED, f"FaunaCluster {cluster.name} is hibernated")
         pods = await self._kube.find("Pod", cluster.namespace, {names.CLUSTER: cluster.name})
         leaders = [
             pod["status"]["podIP"]
@@ -157,7 +158,7 @@ class Observer:
         root_secret = stored.current if stored else ""
         if not leaders or not root_secret:
             message = f"FaunaCluster {cluster.name} is not available; see its conditions"
-            return Blocked("ClusterUnavailable", message)
+            return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
         tls, ip = cluster.spec.tls, leaders[0]
         if tls.mode == "SelfSigned":
             ca = await self._kube.get("Secret", cluster.namespace, f"{cluster.name}-ca")
@@ -175,7 +176,7 @@ class Observer:
             message = (
                 f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
             )
-            return Blocked("ClusterUnavailable", message)
+            return Blocked(Reason.CLUSTER_UNAVAILABLE, message)
         return connected
 
     async def _contents(
@@ -227,15 +228,15 @@ class Observer:
     async def _files(self, namespace: str, name: str) -> dict[str, str] | Blocked:
         config_map = await self._kube.get("ConfigMap", namespace, name)
         if config_map is None:
-            return Blocked("SchemaNotFound", f"ConfigMap {name} does not exist")
+            return Blocked(Reason.SCHEMA_NOT_FOUND, f"ConfigMap {name} does not exist")
         for key in config_map.get("binaryData") or ():
             if key.endswith(".fsl"):
                 message = f"{key} is in binaryData of ConfigMap {name}; store it as UTF-8 in data"
-                return Blocked("InvalidSchema", message)
+                return Blocked(Reason.INVALID_SCHEMA, message)
         entries = sorted((config_map.get("data") or {}).items())
         if files := {key: text for key, text in entries if key.endswith(".fsl")}:
             return files
-        return Blocked("SchemaNotFound", f"ConfigMap {name} has no key that ends in .fsl")
+        return Blocked(Reason.SCHEMA_NOT_FOUND, f"ConfigMap {name} has no key that ends in .fsl")
 
     async def _diff(self, connection: Connection, name: str, files: dict[str, str]) -> SchemaDiff:
         post = self._client.post_schema
@@ -258,10 +259,10 @@ class Observer:
 
 def _schema_failure(error: OperatorError) -> Blocked:
     if isinstance(error, Stale):
-        return Blocked("Applying", "the schema changed while it was compared with the files")
+        return Blocked(Reason.APPLYING, "the schema changed while it was compared with the files")
     if isinstance(error, Refused) and error.code == str(HTTPStatus.BAD_REQUEST.value):
-        return Blocked("InvalidSchema", str(error))
-    return Blocked("ReconcileFailed", f"cannot compare the schema with the files: {error}")
+        return Blocked(Reason.INVALID_SCHEMA, str(error))
+    return Blocked(Reason.RECONCILE_FAILED, f"cannot compare the schema with the files: {error}")
 
 
 def _service_host(cluster: Desired) -> str:

@@ -38,6 +38,7 @@ from fauna_operator.controllers.database.model import (
 )
 from fauna_operator.model import Blocked
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.enums import Reason
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
 Steps = Iterator[Action | Blocked]
@@ -137,16 +138,16 @@ def _key(
             f"key {spec.name}: Secret {name} exists and does not belong to this FaunaDatabase; "
             "delete that Secret or set a different secretName"
         )
-        yield Blocked("SecretConflict", message)
+        yield Blocked(Reason.SECRET_CONFLICT, message)
         return
     if sum(database.secret_name(each) == name for each in database.spec.keys) > 1:
         message = f"several keys use Secret {name}; give each key its own secretName"
-        yield Blocked("SecretConflict", message)
+        yield Blocked(Reason.SECRET_CONFLICT, message)
         return
     has_role = spec.role in roles | BUILT_IN_ROLES
     if not has_role:
         message = f"key {spec.name}: role {spec.role} does not exist; define it in the schema"
-        yield Blocked("RoleNotFound", message)
+        yield Blocked(Reason.ROLE_NOT_FOUND, message)
     current = next((key for key in keys if secret is not None and key.id == secret.key_id), None)
     if (
         secret is None
@@ -185,17 +186,17 @@ def _schema(database: Database, observed: Observation, contents: Contents) -> St
             f"spec.schema.confirmDataLoss to {confirmation_code(observed.timeline, diff)}. "
             f"It would {losses}"
         )
-        yield Blocked("DataLossNotConfirmed", message)
+        yield Blocked(Reason.DATA_LOSS_NOT_CONFIRMED, message)
     elif diff.staging in ("none", "other"):
         yield StageSchema(diff.files, diff.version)
     elif diff.staging == "ready":
         yield CommitSchema(diff.version, diff.summary)
     elif diff.staging == "pending":
         message = "the new schema is staged and becomes active when its indexes are built"
-        yield Blocked("BuildingIndexes", f"{message}:\n{diff.staging_summary}")
+        yield Blocked(Reason.BUILDING_INDEXES, f"{message}:\n{diff.staging_summary}")
     else:
         message = "the new schema is staged and cannot be committed; correct the cause"
-        yield Blocked("IndexBuildFailed", f"{message}:\n{diff.staging_summary}")
+        yield Blocked(Reason.INDEX_BUILD_FAILED, f"{message}:\n{diff.staging_summary}")
 
 
 def confirmation_code(timeline: str, diff: SchemaDiff) -> str:

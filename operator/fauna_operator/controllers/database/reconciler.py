@@ -23,6 +23,7 @@ from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType, EventReason, Reason
 from fauna_operator.model.objects import Key
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
@@ -64,7 +65,7 @@ class DatabaseReconciler(Reconciler):
         try:
             observed, connection = await self._observer.observe(database)
         except (Refused, Unreachable) as error:
-            failure = Blocked("ReconcileFailed", str(error))
+            failure = Blocked(Reason.RECONCILE_FAILED, str(error))
             observed, connection = Observation(unavailable=failure), None
         planned = plan(database, observed)
         writer = self._writer_for(resource)
@@ -105,9 +106,12 @@ class DatabaseReconciler(Reconciler):
             database, observed, planned, self._last_error, before=before, now=time.time()
         )
         await writer.set_status(after)
-        stalled = find_condition(after, "Stalled")
-        if stalled and stalled["message"] != find_condition(before, "Stalled").get("message"):
-            await self._emit(writer, Event(stalled["reason"], stalled["message"], warning=True))
+        stalled = find_condition(after, ConditionType.STALLED)
+        previous = find_condition(before, ConditionType.STALLED)
+        if stalled and stalled["message"] != previous.get("message"):
+            await self._emit(
+                writer, Event(EventReason(stalled["reason"]), stalled["message"], warning=True)
+            )
 
     async def _emit(self, writer: ResourceWriter, event: Event) -> None:
         await writer.emit(event, {names.DATABASE: self._name}, time.time())

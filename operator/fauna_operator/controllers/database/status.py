@@ -19,26 +19,27 @@ from fauna_operator.controllers.database.model import (
 from fauna_operator.controllers.database.plan import confirmation_code
 from fauna_operator.model import Blocked
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
+from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.objects import decimal
 
 # The reasons that persist until the user changes something.
 STALLED_REASONS = frozenset(
     {
-        "CreateRefused",
-        "DataLossNotConfirmed",
-        "DuplicateDatabase",
-        "IndexBuildFailed",
-        "InvalidSchema",
-        "SecretConflict",
+        Reason.CREATE_REFUSED,
+        Reason.DATA_LOSS_NOT_CONFIRMED,
+        Reason.DUPLICATE_DATABASE,
+        Reason.INDEX_BUILD_FAILED,
+        Reason.INVALID_SCHEMA,
+        Reason.SECRET_CONFLICT,
     }
 )
-EVENT_REASONS: dict[type[Action], str] = {
-    WriteDatabase: "DatabaseApplied",
-    DeleteDatabase: "DatabaseDeleted",
-    CommitSchema: "SchemaApplied",
-    IssueKey: "KeyIssued",
-    SetKeyRole: "KeyRoleChanged",
-    RevokeKey: "KeyRevoked",
+EVENT_REASONS: dict[type[Action], EventReason] = {
+    WriteDatabase: EventReason.DATABASE_APPLIED,
+    DeleteDatabase: EventReason.DATABASE_DELETED,
+    CommitSchema: EventReason.SCHEMA_APPLIED,
+    IssueKey: EventReason.KEY_ISSUED,
+    SetKeyRole: EventReason.KEY_ROLE_CHANGED,
+    RevokeKey: EventReason.KEY_REVOKED,
 }
 
 
@@ -80,7 +81,7 @@ def _ready(planned: Plan, error: Blocked | None) -> ConditionState:
     if error is not None and has_work:
         return "False", error.reason, error.message
     if planned.actions:
-        return "False", "Applying", f"next step: {planned.actions[0]}"
+        return "False", Reason.APPLYING, f"next step: {planned.actions[0]}"
     if planned.blockers:
         return "False", planned.blockers[0].reason, planned.blockers[0].message
-    return "True", "Applied", "the database, its schema and its keys match the spec"
+    return "True", Reason.APPLIED, "the database, its schema and its keys match the spec"

@@ -6,13 +6,10 @@ from fauna_operator.controllers.restore.plan import Observation, TargetCluster, 
 from fauna_operator.model import Desired, RestoreRequest
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition, has_quorum
+from fauna_operator.model.enums import ConditionType, RestorePhase
 from fauna_operator.model.objects import Object
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
-    PENDING,
-    SAFETY_BACKUP,
-    SCALING_UP,
-    VALIDATING,
 )
 from fauna_operator.policy import OperatorPolicy
 
@@ -29,21 +26,21 @@ async def observe(
         return Backup.from_resource(resource) if resource is not None else None
 
     cluster = await kube.get("FaunaCluster", namespace, request.cluster)
-    may_lack_consent = phase == VALIDATING and not request.accepts_data_loss
+    may_lack_consent = phase == RestorePhase.VALIDATING and not request.accepts_data_loss
     clusters = await kube.find("FaunaCluster", namespace) if may_lack_consent else ()
     return Observation(
         target=_parse_target(cluster, policy) if cluster is not None else None,
-        backup=await read_backup(source.backup_name if phase == PENDING else ""),
+        backup=await read_backup(source.backup_name if phase == RestorePhase.PENDING else ""),
         safety_backup=await read_backup(
-            status.safety_backup_name if phase == SAFETY_BACKUP else ""
+            status.safety_backup_name if phase == RestorePhase.SAFETY_BACKUP else ""
         ),
         validation_job=await read_job(
             kube, namespace, validation_job_name(request), request.cluster
         )
-        if phase == VALIDATING
+        if phase == RestorePhase.VALIDATING
         else None,
         other_restores=await _conflicting_restores(kube, request, cluster or {})
-        if phase == PENDING
+        if phase == RestorePhase.PENDING
         else (),
         cluster_statuses=tuple(each.get("status") or {} for each in clusters),
     )
@@ -66,8 +63,11 @@ async def _conflicting_restores(
     because it cannot finish without another restore.
     """
     status = cluster.get("status") or {}
-    quorum_lost = find_condition(status, "Available", "False") and not has_quorum(status)
-    blocking_phases = CLUSTER_OWNED_PHASES - {SCALING_UP} if quorum_lost else CLUSTER_OWNED_PHASES
+    is_unavailable = find_condition(status, ConditionType.AVAILABLE, "False")
+    quorum_lost = is_unavailable and not has_quorum(status)
+    blocking_phases = (
+        CLUSTER_OWNED_PHASES - {RestorePhase.SCALING_UP} if quorum_lost else CLUSTER_OWNED_PHASES
+    )
     conflicts = []
     for item in await kube.find("FaunaRestore", request.namespace):
         other = RestoreRequest.from_resource(item)

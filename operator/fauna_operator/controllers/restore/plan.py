@@ -19,26 +19,23 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Desired, Job, names
-from fauna_operator.model.backups import COMPLETED as BACKUP_COMPLETED
-from fauna_operator.model.backups import FAILED as BACKUP_FAILED
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import Bootstrap, BootstrapRestore
+from fauna_operator.model.enums import (
+    AnyReason,
+    BackupPhase,
+    ConditionType,
+    Reason,
+    RecoveryReason,
+    RestorePhase,
+)
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.restores import (
-    ACCEPTED,
     CLUSTER_OWNED_PHASES,
-    COMPLETED,
-    CREATING,
-    FAILED,
     LATEST,
-    PENDING,
-    SAFETY_BACKUP,
-    SCALING_UP,
-    STARTING,
     TERMINAL_PHASES,
-    VALIDATING,
     ExternalBackup,
     RestoreRequest,
     RestoreStatus,
@@ -88,15 +85,21 @@ def plan(
     if phase in TERMINAL_PHASES:
         return Step()
     rejection = _rejection(request, observed)
-    if (phase == PENDING or rejection) and (step := _skip_if_applied(request, observed, now)):
+    if (phase == RestorePhase.PENDING or rejection) and (
+        step := _skip_if_applied(request, observed, now)
+    ):
         return step
     if rejection:
-        return _update_status(request, now, phase=FAILED, message=rejection)
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=rejection)
     if phase in CLUSTER_OWNED_PHASES:
         return Step()
-    if phase == VALIDATING:
+    if phase == RestorePhase.VALIDATING:
         return _validate(request, observed, now, _desired(request, observed, policy))
-    steps = {PENDING: _start, SAFETY_BACKUP: _await_safety_backup, CREATING: _create_cluster}
+    steps = {
+        RestorePhase.PENDING: _start,
+        RestorePhase.SAFETY_BACKUP: _await_safety_backup,
+        RestorePhase.CREATING: _create_cluster,
+    }
     return steps[phase](request, observed, now)
 
 
@@ -113,7 +116,7 @@ def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float)
             f"this restore was already applied to FaunaCluster {request.cluster} and was not "
             "repeated; to restore again, use a different name"
         )
-        return _update_status(request, now, phase=COMPLETED, message=message)
+        return _update_status(request, now, phase=RestorePhase.COMPLETED, message=message)
     if not target.status.get("clusterID") and _rejection(request, observed):
         # The cluster may be about to adopt volumes that record this restore.
         return _wait(request, now, f"FaunaCluster {request.cluster} has no identity yet")
@@ -131,9 +134,9 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
     target, confirm = observed.target, request.spec.confirm
     if target is None:
         phase, deleted = request.status.phase, f"FaunaCluster {request.cluster} was deleted"
-        if phase in (STARTING, SCALING_UP):
+        if phase in (RestorePhase.STARTING, RestorePhase.SCALING_UP):
             deleted += " after the point of no return; its retained volumes hold the restored data"
-        return deleted if phase != PENDING else ""
+        return deleted if phase != RestorePhase.PENDING else ""
     if request.spec.dry_run and not confirm.cluster_uid:
         return ""
     if confirm.cluster_uid != target.desired.uid:
@@ -191,7 +194,7 @@ def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> dict
         spec.dry_run or spec.target.in_place is not None or _needs_selection(request, source)
     ):
         return {
-            "phase": VALIDATING,
+            "phase": RestorePhase.VALIDATING,
             "message": f"Job {validation_job_name(request)} is validating the backup",
         }
     return _phase_after_validation(request)
@@ -216,7 +219,7 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     result = job.result
     if not result.get("backup_id"):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
-        return _update_status(request, now, phase=FAILED, message=why)
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
     keeps_time = request.target_time not in ("", LATEST) and not result.get("target_index")
     storage = source.storage.below(result.get("subfolder", ""))
     selected = ExternalBackup(
@@ -240,15 +243,15 @@ def _phase_after_validation(request: RestoreRequest) -> dict[str, str]:
     """Return the status fields for the next phase of a restore that may proceed."""
     in_place = request.spec.target.in_place
     if in_place is None:
-        return {"phase": CREATING, "message": "creating the cluster"}
+        return {"phase": RestorePhase.CREATING, "message": "creating the cluster"}
     if request.from_survivor or not in_place.safety_backup:
         return {
-            "phase": ACCEPTED,
+            "phase": RestorePhase.ACCEPTED,
             "message": "waiting for the cluster controller to start the restore",
         }
     name = f"{request.name}-safety"
     return {
-        "phase": SAFETY_BACKUP,
+        "phase": RestorePhase.SAFETY_BACKUP,
         "message": f"creating FaunaBackup {name}",
         "safety_backup_name": name,
     }
@@ -268,11 +271,13 @@ def _resolve_source(
     if observed.backup is None:
         return f"FaunaBackup {requested.backup_name} not found"
     record, deleted = observed.backup.record, observed.backup.deleted is not None
-    if deleted or record.phase == BACKUP_FAILED:
+    if deleted or record.phase == BackupPhase.FAILED:
         state = "is being deleted" if deleted else "failed"
         message = f"FaunaBackup {requested.backup_name} {state}"
-        return Step(updated_restore_status(request, 0.0, phase=FAILED, message=message))
-    if record.phase != BACKUP_COMPLETED or record.storage is None:
+        return Step(
+            updated_restore_status(request, 0.0, phase=RestorePhase.FAILED, message=message)
+        )
+    if record.phase != BackupPhase.COMPLETED or record.storage is None:
         return f"FaunaBackup {requested.backup_name} is {observed.backup.progress}"
     return ExternalBackup(
         record.storage, record.cluster_id, record.backup_id, manifest_sha256=record.manifest_sha256
@@ -301,7 +306,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float, desire
         return _wait(request, now, why if job.pvc_uid else conflict)
     if job.state == "Failed":
         return _update_status(
-            request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
+            request, now, phase=RestorePhase.FAILED, message=f"Job {job.name} failed: {job.message}"
         )
     if job.blocked_hash and supersedes(_trial_job(request, desired), job.blocked_hash):
         return Step(delete=job)
@@ -335,18 +340,23 @@ def _trial_job(request: RestoreRequest, desired: Desired) -> Manifest:
 
 def _create_validation_job(request: RestoreRequest, desired: Desired, now: float) -> Step:
     if error := template_error(desired.spec, "restore"):
-        return _wait(request, now, error, "InvalidPodTemplate")
+        return _wait(request, now, error, Reason.INVALID_POD_TEMPLATE)
     return Step(create=_trial_job(request, desired))
 
 
 def _is_ahead_of_archive(status: Manifest, now: float) -> bool:
     """Return whether a cluster accepts writes of which its store may show no trace."""
-    archive = find_condition(status, "ArchiveHealthy", "False")
-    if not archive or not find_condition(status, "Available", "True"):
+    archive = find_condition(status, ConditionType.ARCHIVE_HEALTHY, "False")
+    if not archive or not find_condition(status, ConditionType.AVAILABLE, "True"):
         return False
     is_lasting = now - epoch(archive["lastTransitionTime"]) > STALLED_S
-    is_traced = archive["reason"] in ("NoBackup", "BackupDamaged", "ArchiveGap", "ArchiveDamaged")
-    return archive["reason"] == "ArchiveLagging" or (is_lasting and not is_traced)
+    is_traced = archive["reason"] in (
+        RecoveryReason.NO_BACKUP,
+        RecoveryReason.BACKUP_DAMAGED,
+        RecoveryReason.ARCHIVE_GAP,
+        RecoveryReason.ARCHIVE_DAMAGED,
+    )
+    return archive["reason"] == RecoveryReason.ARCHIVE_LAGGING or (is_lasting and not is_traced)
 
 
 def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, now: float) -> str:
@@ -374,7 +384,7 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     assert source is not None, "the source is stored when the restore leaves Pending"
     if _needs_selection(request, source):
         if why := _missing_consent(request, observed, job, now):
-            return _update_status(request, now, phase=FAILED, message=why)
+            return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
         return _store_selection(request, source, job, now)
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
@@ -383,7 +393,7 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
     return _update_status(
         request,
         now,
-        phase=COMPLETED,
+        phase=RestorePhase.COMPLETED,
         message=f"entry {index} would be restored; {loss or 'nothing'} would be lost",
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
@@ -421,18 +431,18 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         or safety_backup.spec.cluster_ref.name != request.cluster
     ):
         why = f"FaunaBackup {name} is not from this restore; use another restore name"
-        return _update_status(request, now, phase=FAILED, message=why)
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
     record = safety_backup.record
-    if record.phase == BACKUP_FAILED:
+    if record.phase == BackupPhase.FAILED:
         why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false skips it"
-        return _update_status(request, now, phase=FAILED, message=why)
-    if record.phase != BACKUP_COMPLETED:
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
+    if record.phase != BackupPhase.COMPLETED:
         message = f"FaunaBackup {name} is {safety_backup.progress}"
         return _wait(request, now, message, safety_backup.reason)
     return _update_status(
         request,
         now,
-        phase=ACCEPTED,
+        phase=RestorePhase.ACCEPTED,
         message="waiting for the cluster controller to start the restore",
     )
 
@@ -479,16 +489,18 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
         }
         kind = {"apiVersion": names.API_VERSION, "kind": names.KIND}
         return Step(create={**kind, "metadata": metadata, "spec": spec})
-    ready = find_condition(target.status, "Ready")
-    if ready.get("reason") == "RestoreFailed":
-        return _update_status(request, now, phase=FAILED, message=str(ready.get("message", "")))
+    ready = find_condition(target.status, ConditionType.READY)
+    if ready.get("reason") == Reason.RESTORE_FAILED:
+        return _update_status(
+            request, now, phase=RestorePhase.FAILED, message=str(ready.get("message", ""))
+        )
     restored = target.status.get("restored") or {}
     if target.status.get("bootstrapped") and not restored and not _was_applied(request, target):
         message = (
             f"the backup was not restored, because FaunaCluster {request.cluster} adopted existing "
             "volumes with data; restore in place to replace that data, or use another cluster name"
         )
-        return _update_status(request, now, phase=FAILED, message=message)
+        return _update_status(request, now, phase=RestorePhase.FAILED, message=message)
     changes = {
         "new_cluster_id": str(target.status.get("clusterID", "")),
         "old_cluster_id": source.cluster_id,
@@ -499,10 +511,10 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
     }
     if ready.get("status") == "True":
         return _update_status(
-            request, now, phase=COMPLETED, message="the cluster is ready", **changes
+            request, now, phase=RestorePhase.COMPLETED, message="the cluster is ready", **changes
         )
     message = f"{target.status.get('phase', 'Pending')}: {ready.get('message', '')}"
-    return _update_status(request, now, message=message, cause=ready.get("reason", ""), **changes)
+    return _update_status(request, now, message=message, cause=ready.get("reason"), **changes)
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
@@ -521,7 +533,9 @@ def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
     return {"restore": restore}
 
 
-def _wait(request: RestoreRequest, now: float, message: str, cause: str = "") -> Step:
+def _wait(
+    request: RestoreRequest, now: float, message: str, cause: AnyReason | None = None
+) -> Step:
     return _update_status(request, now, message=message, cause=cause)
 
 

@@ -6,8 +6,9 @@ from fauna_operator.controllers.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
 from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import names
-from fauna_operator.model.backups import COMPLETED, FAILED, KIND, Backup
+from fauna_operator.model.backups import KIND, Backup
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import BackupPhase
 from fauna_operator.model.objects import Object
 from fauna_operator.render.ownership import belongs_to_cluster, is_managed
 
@@ -17,9 +18,13 @@ async def observe(kube: KubernetesReader, schedule: Schedule) -> Observation:
     items = await kube.find(KIND, schedule.namespace, {names.SCHEDULE: schedule.name})
     runs = [Backup.from_resource(item) for item in items if _is_run_of(item, schedule)]
     # Until a Job has verified an inherited backup, only its name counts.
-    backups = tuple(_summary(b) for b in runs if not b.inherited or b.record.phase == COMPLETED)
-    unverified = [_summary(b) for b in runs if b.inherited and b.record.phase != COMPLETED]
-    rejected = (backup for backup in unverified if backup.phase == FAILED)
+    backups = tuple(
+        _summary(b) for b in runs if not b.inherited or b.record.phase == BackupPhase.COMPLETED
+    )
+    unverified = [
+        _summary(b) for b in runs if b.inherited and b.record.phase != BackupPhase.COMPLETED
+    ]
+    rejected = (backup for backup in unverified if backup.phase == BackupPhase.FAILED)
     others = (*await _read_base_backups(kube, schedule), *rejected)
     can_delete = any(not backup.active for backup in (*backups, *others))
     restores = await active_restores(kube, schedule.namespace) if can_delete else []

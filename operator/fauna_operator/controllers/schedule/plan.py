@@ -21,10 +21,11 @@ from fauna_operator.controllers.schedule.retention import (
 )
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.backups import COMPLETED, KIND, BackupSpec
-from fauna_operator.model.conditions import conditions, readiness
+from fauna_operator.model.backups import KIND, BackupSpec
+from fauna_operator.model.conditions import condition_status, conditions, readiness
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.enums import BackupPhase, Reason
 
 SCHEDULE_KIND = "FaunaScheduledBackup"
 MISSED_MAX = 1_000  # the most missed runs that one reconcile counts
@@ -118,11 +119,11 @@ PlanResult = tuple[Action, ...] | Blocked
 def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
     """Return the next actions, or why the schedule is blocked. `now` is Unix time in seconds."""
     if schedule.deleting:
-        return Blocked("Deleting", "the schedule is being deleted; its backups are retained")
+        return Blocked(Reason.DELETING, "the schedule is being deleted; its backups are retained")
     try:
         cron = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
     except InvalidSchedule as error:
-        return Blocked("InvalidSchedule", str(error))
+        return Blocked(Reason.INVALID_SCHEDULE, str(error))
     if expired := _expired(schedule.spec.retention, observed, cron, now):
         return tuple(
             Delete(KIND, backup.name, backup.uid, backup.resource_version, why)
@@ -168,7 +169,7 @@ def _next_run(
     since = schedule.created if last is None else last
     due = cron.last(now)
     if due is None or due <= since:
-        return Blocked("Suspended", suspension) if suspension else ()
+        return Blocked(Reason.SUSPENDED, suspension) if suspension else ()
     if suspension:
         return (SkipRuns(due, 0, "suspended"),)
     due_count = cron.count(since, due, MISSED_MAX)
@@ -191,7 +192,7 @@ def _due_run(
     """Create the backup that is due, after applying the concurrency policy and skipping runs."""
     active = [backup for backup in observed.backups if backup.active]
     if active and schedule.spec.concurrency_policy == "Forbid":
-        return Blocked("Waiting", f"FaunaBackup {active[0].name} is still running")
+        return Blocked(Reason.WAITING, f"FaunaBackup {active[0].name} is still running")
     if active:
         return tuple(
             Delete(
@@ -245,7 +246,7 @@ def status(
     """Return the complete status. `blocked` is why the schedule is waiting, or the last error."""
     spec, backups = schedule.spec, sorted(observed.backups, key=lambda backup: backup.at)
     last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed)
-    completed = [backup.completed_at for backup in backups if backup.phase == COMPLETED]
+    completed = [backup.completed_at for backup in backups if backup.phase == BackupPhase.COMPLETED]
     record = msgspec.structs.replace(
         record,
         last_schedule_time=iso(last) if last is not None else "",
@@ -258,16 +259,21 @@ def status(
     upcoming = None if stopped else _upcoming(spec, last, now)
     if upcoming is not None:
         fields["nextScheduleTime"] = iso(upcoming)
-    reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")
+    reason, message = (blocked.reason, blocked.message) if blocked else (Reason.SCHEDULED, "")
     held_up = [
-        backup for backup in backups if backup.active and backup.reason not in ("", backup.phase)
+        backup for backup in backups if backup.active and backup.reason not in (None, backup.phase)
     ]
-    if held_up and reason in ("Scheduled", "Waiting"):
+    if held_up and reason in (Reason.SCHEDULED, Reason.WAITING):
         message = f"FaunaBackup {held_up[0].name} is {held_up[0].progress}"
     # A suspended or waiting schedule does what its spec says, so it must not fail a health check.
-    ready = str(reason in ("Scheduled", "Suspended", "Waiting")), reason, message
+    ready = (
+        condition_status(reason in (Reason.SCHEDULED, Reason.SUSPENDED, Reason.WAITING)),
+        reason,
+        message,
+    )
     states = readiness(
-        ready, stalled=reason in ("CreateRefused", "InvalidSchedule", "NameConflict")
+        ready,
+        stalled=reason in (Reason.CREATE_REFUSED, Reason.INVALID_SCHEDULE, Reason.NAME_CONFLICT),
     )
     return {
         **fields,

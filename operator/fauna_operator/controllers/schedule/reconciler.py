@@ -10,6 +10,7 @@ from fauna_operator.controllers.schedule.observe import observe
 from fauna_operator.controllers.schedule.plan import SCHEDULE_KIND, Schedule, plan
 from fauna_operator.model import Blocked
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler
@@ -58,7 +59,7 @@ class ScheduleReconciler(Reconciler):
 
 
 def _idle_delay_s(status: Object, blocked: Blocked | None, now: float) -> float:
-    if blocked is not None and blocked.reason == "Waiting":
+    if blocked is not None and blocked.reason == Reason.WAITING:
         return WAITING_S
     due_in_s = epoch(status["nextScheduleTime"]) - now if "nextScheduleTime" in status else IDLE_S
     return max(0.05, min(IDLE_S, due_in_s))

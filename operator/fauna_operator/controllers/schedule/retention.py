@@ -11,9 +11,10 @@ from collections.abc import Iterable
 
 import msgspec
 
-from fauna_operator.model.backups import COMPLETED, FAILED, TERMINAL_PHASES
+from fauna_operator.model.backups import TERMINAL_PHASES
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.enums import AnyReason, BackupPhase
 
 
 class Retention(msgspec.Struct, frozen=True, rename="camel"):
@@ -31,12 +32,12 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
     uid: str
     resource_version: str
     at: float  # the scheduled time, as Unix time
-    phase: str = "Pending"
+    phase: BackupPhase = BackupPhase.PENDING
     completed_at: str = ""
     verified_at: str = ""
     deleting: bool = False
     progress: str = ""  # the phase, followed by what an unfinished backup is waiting for
-    reason: str = ""  # of the Ready condition; it equals the phase unless the backup is blocked
+    reason: AnyReason | None = None  # of Ready; it equals the phase unless the backup is blocked
     cluster_id: str = ""  # "" until the backup has started
 
     @property
@@ -53,8 +54,8 @@ def backups_to_delete(
         (backup for backup in backups if not backup.deleting),
         key=lambda backup: (-backup.at, backup.name),
     )
-    completed = [backup for backup in newest_first if backup.phase == COMPLETED]
-    failed = [backup for backup in newest_first if backup.phase == FAILED]
+    completed = [backup for backup in newest_first if backup.phase == BackupPhase.COMPLETED]
+    failed = [backup for backup in newest_first if backup.phase == BackupPhase.FAILED]
     newest = {backup.cluster_id: backup.name for backup in reversed(completed)}
     verified = {each.cluster_id: each.name for each in reversed(completed) if each.verified_at}
     protected = {*newest.values(), *verified.values(), *in_use}

@@ -18,6 +18,7 @@ from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Object
+from fauna_operator.model.problems import error_reason
 from fauna_operator.runtime.reconciler import Reconciler
 from support.k8s import fake_cluster, fake_jobs, fake_restore
 from support.k8s.fake_archiver import no_report
@@ -46,7 +47,7 @@ def run(count: int, *reconcilers: Reconciler, after: Callable[[], None] = lambda
             try:
                 await reconciler.reconcile()
             except OperatorError as error:
-                reconciler.on_error(Blocked(error.reason, str(error)))
+                reconciler.on_error(Blocked(error_reason(error), str(error)))
             after()
 
     asyncio.run(rounds())

@@ -34,8 +34,9 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.certificates import TRUSTING
+from fauna_operator.model.enums import RestorePhase
 from fauna_operator.model.objects import Object, secret_data
-from fauna_operator.model.restores import ACCEPTED, CLUSTER_OWNED_PHASES
+from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import parse_template_history
 from fauna_operator.render.ownership import if_own, is_owned_by, is_part_of, member_id
 
@@ -142,7 +143,9 @@ async def _read_restore_requests(
         targets_cluster = in_place is not None and in_place.cluster_name == desired.name
         if targets_cluster and request.status.phase in CLUSTER_OWNED_PHASES:
             requests.append(request)
-    return tuple(sorted(requests, key=lambda r: (r.status.phase == ACCEPTED, r.created, r.name)))
+    return tuple(
+        sorted(requests, key=lambda r: (r.status.phase == RestorePhase.ACCEPTED, r.created, r.name))
+    )
 
 
 async def _read_restore_jobs(

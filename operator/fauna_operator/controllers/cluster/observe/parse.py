@@ -26,6 +26,7 @@ from fauna_operator.model.certificates import BACKUP, CLIENT_ROLES, CertificateU
 from fauna_operator.model.conditions import find_condition, is_ready
 from fauna_operator.model.containers import container_spec, container_status, waiting_state
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Object, decimal, secret_data
 from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
 from fauna_operator.render import decode_identity
@@ -87,7 +88,7 @@ def _last_termination(status: Object, container: Object) -> Object:
     node is partitioned weeks later would count as lost because of corruption that it has repaired.
     """
     previous = container.get("lastState", {}).get("terminated") or {}
-    ready_changed_at = find_condition(status, "Ready").get("lastTransitionTime")
+    ready_changed_at = find_condition(status, ConditionType.READY).get("lastTransitionTime")
     exited_at = previous.get("finishedAt")
     if ready_changed_at and exited_at and epoch(ready_changed_at) - epoch(exited_at) > RECOVERED_S:
         previous = {}

@@ -3,10 +3,11 @@
 from fauna_operator.clients.archiver_api import ReadReport, find_report
 from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import KubernetesReader
-from fauna_operator.controllers.cluster.role import NO_REPLAYER, REPLAYING, stored_role
+from fauna_operator.controllers.cluster.role import stored_role
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Desired, names
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.render.backups import parse_cluster
@@ -41,7 +42,8 @@ async def read_replayer_problem(
     kube: KubernetesReader, desired: Desired, resource: Object
 ) -> Problem | None:
     """Return why the replayer is not running, or None if it reports or the cause is unknown."""
-    if find_condition(resource.get("status") or {}, REPLAYING).get("reason") != NO_REPLAYER:
+    replaying = find_condition(resource.get("status") or {}, ConditionType.REPLAYING)
+    if replaying.get("reason") != Reason.NO_REPLAYER:
         return None
     item = await kube.get("Deployment", desired.namespace, names.replayer(desired.name))
     deployment = if_own(item, desired.name)

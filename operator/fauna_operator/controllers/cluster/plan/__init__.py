@@ -31,6 +31,7 @@ from fauna_operator.controllers.cluster.plan import (
 from fauna_operator.controllers.cluster.plan.restore import base_backup, recovery, total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
+from fauna_operator.model.enums import OperationType, Reason
 from fauna_operator.policy import OperatorPolicy
 
 
@@ -39,8 +40,8 @@ class Rule(msgspec.Struct, frozen=True):
 
     name: str  # appears in logs and as a metric label
     evaluate: Callable[[View], Outcome]
-    operation_type: str = ""  # `status.operation.type`; "" if its actions start no operation
-    progress_reason: str = ""  # reason of the Progressing condition; "" for routine maintenance
+    operation_type: OperationType | None = None  # None if its actions start no operation
+    progress_reason: Reason | None = None  # of Progressing; None for routine maintenance
     polls: bool = True  # while it blocks the plan, reconcile again soon instead of idling
 
     def to_plan(self, actions: tuple[Action, ...], blocked: tuple[Blocked, ...]) -> Plan:
@@ -59,7 +60,7 @@ def stop_when_deleted(view: View) -> Outcome:
     """Leave a deleted FaunaCluster to the garbage collector. Its volumes are retained."""
     if view.desired.deleting:
         return Outcome.stop(
-            "Deleting", "the FaunaCluster is being deleted; its volumes are retained"
+            Reason.DELETING, "the FaunaCluster is being deleted; its volumes are retained"
         )
     return NOTHING
 
@@ -67,7 +68,7 @@ def stop_when_deleted(view: View) -> Outcome:
 def stop_when_paused(view: View) -> Outcome:
     """Make no changes while `spec.paused` is true."""
     if view.desired.spec.paused:
-        return Outcome.stop("Paused", "spec.paused is true; the operator makes no changes")
+        return Outcome.stop(Reason.PAUSED, "spec.paused is true; the operator makes no changes")
     return NOTHING
 
 
@@ -78,10 +79,12 @@ RULES = (
     Rule("ensure_identity", identity.ensure_identity, polls=False),
     # Runs early, so that no other operation delays the revocation of a leaked secret.
     Rule("rotate_root_secret", root_secret.rotate_root_secret),
-    Rule("hibernate", hibernation.hibernate, "Hibernate", "Hibernating", polls=False),
+    Rule(
+        "hibernate", hibernation.hibernate, OperationType.HIBERNATE, Reason.HIBERNATING, polls=False
+    ),
     # Runs without a leader, and before any rule that can wait for a long time.
     Rule("route_clients", resources.route_clients),
-    Rule("recover", recovery.recover, progress_reason="Restoring"),
+    Rule("recover", recovery.recover, progress_reason=Reason.RESTORING),
     Rule("ensure_objects", resources.ensure_objects),
     # These two run without a leader, because an expired CA may be the reason that there is none.
     Rule("refresh_certificates", certificates.refresh_certificates),
@@ -91,7 +94,9 @@ RULES = (
     Rule("recreate_unbound_pvcs", replacement.recreate_unbound_pvcs),
     Rule("ensure_pvcs", resources.ensure_pvcs),
     Rule(
-        "restore_bootstrap_volume", recovery.restore_bootstrap_volume, progress_reason="Restoring"
+        "restore_bootstrap_volume",
+        recovery.restore_bootstrap_volume,
+        progress_reason=Reason.RESTORING,
     ),
     # Runs before pods are created, so that a template the API server rejected is not used again.
     Rule("detect_failed_rollout", rollout.detect_failed_rollout),
@@ -99,34 +104,64 @@ RULES = (
     Rule("delete_broken_pods", resources.delete_broken_pods),
     # Runs without a leader, because a full disk may be the reason that there is none.
     Rule("resize_pvcs", resources.resize_pvcs),
-    Rule("bootstrap", membership.bootstrap, "Bootstrap"),
+    Rule("bootstrap", membership.bootstrap, OperationType.BOOTSTRAP),
     Rule(
-        "restore_after_total_loss", total_loss.restore_after_total_loss, progress_reason="Restoring"
+        "restore_after_total_loss",
+        total_loss.restore_after_total_loss,
+        progress_reason=Reason.RESTORING,
     ),
-    Rule("reseed", standby.reseed, progress_reason="Restoring"),
+    Rule("reseed", standby.reseed, progress_reason=Reason.RESTORING),
     Rule("require_leader", membership.require_leader),
-    Rule("complete_restore", recovery.complete_restore, progress_reason="Restoring"),
+    Rule("complete_restore", recovery.complete_restore, progress_reason=Reason.RESTORING),
     Rule("ensure_labels", resources.ensure_labels),
     # Runs before the membership rules, so that a damaged standby can still be promoted.
     Rule("change_role", standby.change_role),
-    Rule("retire_members", resources.retire_members, "RemoveMember"),
+    Rule("retire_members", resources.retire_members, OperationType.REMOVE_MEMBER),
     Rule("await_pending_change", membership.await_pending_change),
-    Rule("take_base_backup", base_backup.take_base_backup, progress_reason="Restoring"),
+    Rule("take_base_backup", base_backup.take_base_backup, progress_reason=Reason.RESTORING),
     Rule("back_up_after_promotion", base_backup.back_up_after_promotion),
-    Rule("enable_writes", membership.enable_writes, "Bootstrap"),
-    Rule("remove_lost_learner", membership.remove_lost_learner, "ReplaceMember", "Replacing"),
+    Rule("enable_writes", membership.enable_writes, OperationType.BOOTSTRAP),
     Rule(
-        "remove_unwanted_learner", replacement.remove_unwanted_learner, "ReplaceMember", "Replacing"
+        "remove_lost_learner",
+        membership.remove_lost_learner,
+        OperationType.REPLACE_MEMBER,
+        Reason.REPLACING,
     ),
-    Rule("free_node", replacement.free_node, "ReplaceMember", "Replacing"),
-    Rule("replace_lost_voter", membership.replace_lost_voter, "ReplaceMember", "Replacing"),
-    Rule("remove_surplus_learner", membership.remove_surplus_learner, "RemoveMember", "Scaling"),
-    Rule("replace_members", replacement.replace_members, "ReplaceMember", "Replacing"),
-    Rule("scale_voters", membership.scale_voters, "AddMember", "Scaling"),
-    Rule("scale_read_replicas", membership.scale_read_replicas, "AddMember", "Scaling"),
+    Rule(
+        "remove_unwanted_learner",
+        replacement.remove_unwanted_learner,
+        OperationType.REPLACE_MEMBER,
+        Reason.REPLACING,
+    ),
+    Rule("free_node", replacement.free_node, OperationType.REPLACE_MEMBER, Reason.REPLACING),
+    Rule(
+        "replace_lost_voter",
+        membership.replace_lost_voter,
+        OperationType.REPLACE_MEMBER,
+        Reason.REPLACING,
+    ),
+    Rule(
+        "remove_surplus_learner",
+        membership.remove_surplus_learner,
+        OperationType.REMOVE_MEMBER,
+        Reason.SCALING,
+    ),
+    Rule(
+        "replace_members",
+        replacement.replace_members,
+        OperationType.REPLACE_MEMBER,
+        Reason.REPLACING,
+    ),
+    Rule("scale_voters", membership.scale_voters, OperationType.ADD_MEMBER, Reason.SCALING),
+    Rule(
+        "scale_read_replicas",
+        membership.scale_read_replicas,
+        OperationType.ADD_MEMBER,
+        Reason.SCALING,
+    ),
     Rule("report_invalid_window", rollout.report_invalid_window, polls=False),
     Rule("protect_deleted_pvcs", rollout.protect_deleted_pvcs),
-    Rule("roll_out", rollout.roll_out, "Rollout", "Updating"),
+    Rule("roll_out", rollout.roll_out, OperationType.ROLLOUT, Reason.UPDATING),
 )
 
 

@@ -35,6 +35,7 @@ from fauna_operator.model import (
     names,
 )
 from fauna_operator.model.actions import Event
+from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.identity import IdentityMismatch, merge
 from fauna_operator.render import pvc_annotations
 from fauna_operator.render.customize import SUPERSEDED, supersedes
@@ -127,7 +128,9 @@ def _quarantine(view: View, pvc: Pvc, why: str) -> Annotate:
         pvc.resource_version,
         labels={**_labels(view, pvc), names.QUARANTINED: "true"},
         why="quarantined",
-        notice=Event("VolumeQuarantined", f"{pvc.name} is kept but not used, because {why}"),
+        notice=Event(
+            EventReason.VOLUME_QUARANTINED, f"{pvc.name} is kept but not used, because {why}"
+        ),
     )
 
 
@@ -143,7 +146,7 @@ def _stop_pods(view: View, volumes: Sequence[Pvc]) -> Outcome:
         return Outcome(tuple(stop_pod(pod, "it predates this FaunaCluster") for pod in running))
     if terminating := [pod.name for pod in pods if not view.node_is_gone(pod)]:
         return Outcome.stop(
-            "Adopting",
+            Reason.ADOPTING,
             f"waiting for {', '.join(terminating)} to terminate; if a node is permanently down, "
             "taint it with node.kubernetes.io/out-of-service",
         )
@@ -197,7 +200,7 @@ def _adopt_retained(view: View, volumes: Sequence[Pvc]) -> Outcome:
                 pvc.resource_version,
                 annotations={names.CLUSTER_UID: view.desired.uid},
                 why="adopted",
-                notice=Event("VolumesAdopted", message) if pvc is retained[-1] else None,
+                notice=Event(EventReason.VOLUMES_ADOPTED, message) if pvc is retained[-1] else None,
             )
             for pvc in retained
         )
@@ -217,7 +220,7 @@ def _inconsistent(view: View, problem: str) -> Outcome:
             ". To give up the data of this FaunaCluster instead, delete it and create it again "
             f"with {identity.cluster_id} in that field"
         )
-    return Outcome.stop("InconsistentVolumes", message)
+    return Outcome.stop(Reason.INCONSISTENT_VOLUMES, message)
 
 
 def _recover_from_copies(view: View, volumes: Sequence[Pvc]) -> Outcome:
@@ -272,7 +275,9 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
         if supersedes(inspection_job(view.desired, pvc), job.blocked_hash):
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, SUPERSEDED),))
         if job.state == "Running":
-            return Outcome.stop("Adopting", f"Job {job.name} is inspecting the copy {pvc.name}")
+            return Outcome.stop(
+                Reason.ADOPTING, f"Job {job.name} is inspecting the copy {pvc.name}"
+            )
         if job.state == "Complete" and not job.result:
             why = "its result is no longer available"
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, why),))
@@ -356,5 +361,5 @@ def _take_over_copy(
         names.RESTORE: None,
     }
     target = (PVC, chosen.name, chosen.uid, chosen.resource_version)
-    notice = Event("VolumesAdopted", message)
+    notice = Event(EventReason.VOLUMES_ADOPTED, message)
     return Outcome((Annotate(*target, annotations, why="adopted", notice=notice),))

@@ -9,8 +9,9 @@ from typing import Any
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
+from fauna_operator.model.enums import AnyReason, Reason, RestorePhase
 from fauna_operator.model.names import QUARANTINED
-from fauna_operator.model.restores import FAILED, RestoreRequest, updated_restore_status
+from fauna_operator.model.restores import RestoreRequest, updated_restore_status
 
 # A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
 # docs/internals/safety.md).
@@ -88,16 +89,18 @@ def min_timestamp(view: View) -> int:
     )
 
 
-def wait_for(view: View, request: RestoreRequest, why: str, cause: str = "") -> Outcome:
+def wait_for(
+    view: View, request: RestoreRequest, why: str, cause: AnyReason | None = None
+) -> Outcome:
     """Record what a restore is waiting for in its status, and end planning."""
     if request.status.message != why:
         return report(view, request, message=why, cause=cause)
-    return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {why}")
+    return Outcome.stop(Reason.RECOVERING, f"FaunaRestore {request.name}: {why}")
 
 
 def fail_restore(view: View, request: RestoreRequest, why: str) -> Outcome:
     """Fail a restore that has not reached the point of no return. The cluster resumes unchanged."""
-    return report(view, request, phase=FAILED, message=why)
+    return report(view, request, phase=RestorePhase.FAILED, message=why)
 
 
 def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:

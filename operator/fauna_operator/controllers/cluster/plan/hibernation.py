@@ -10,6 +10,7 @@ Invariant: hibernation never changes a volume or the Raft configuration.
 from fauna_operator.controllers.cluster.plan.fencing import report
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Delete
+from fauna_operator.model.enums import Reason
 
 WHY = "spec.hibernated is true"
 
@@ -21,7 +22,7 @@ def hibernate(view: View) -> Outcome:
     inventory = view.observed.inventory
     if at_risk := [pod.name for pod in inventory.pods if view.holds_deleted_pvc(pod)]:
         return Outcome.note(  # not final, so that the later rules replace these members
-            "HibernationBlocked",
+            Reason.HIBERNATION_BLOCKED,
             f"the PVCs of {', '.join(at_risk)} are being deleted, so stopping these pods would "
             "destroy their data; the cluster hibernates once these members are replaced",
         )
@@ -38,9 +39,11 @@ def hibernate(view: View) -> Outcome:
             message += (
                 "; if a node is permanently down, taint it with node.kubernetes.io/out-of-service"
             )
-        return Outcome.stop("Hibernating", message)
+        return Outcome.stop(Reason.HIBERNATING, message)
     waiting = f"FaunaCluster {view.desired.name} is hibernated; resume it to continue"
     for request in view.observed.restore_requests:
         if (reported := report(view, request, message=waiting)) != NOTHING:
             return reported
-    return Outcome.stop("Hibernated", f"{WHY}; the members are stopped and their volumes are kept")
+    return Outcome.stop(
+        Reason.HIBERNATED, f"{WHY}; the members are stopped and their volumes are kept"
+    )

@@ -22,6 +22,7 @@ from fauna_operator.model import (
     Pvc,
     names,
 )
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.identity import IdentityMismatch, merge
 from fauna_operator.render import identity_config_map, pvc_annotations
 
@@ -30,10 +31,10 @@ def ensure_identity(view: View) -> Outcome:
     """Generate or rebuild the identity and persist it, updating one location per reconcile."""
     identity = _merged_identity(view)
     if isinstance(identity, IdentityMismatch):
-        return Outcome.stop("IdentityMismatch", identity.message)
+        return Outcome.stop(Reason.IDENTITY_MISMATCH, identity.message)
     if identity is None:
         if unclaimed := _unclaimed_volumes(view):
-            return Outcome.stop("UnclaimedVolumes", unclaimed)
+            return Outcome.stop(Reason.UNCLAIMED_VOLUMES, unclaimed)
         source = initial_data(view)
         if isinstance(source, Outcome):
             return source

@@ -28,6 +28,7 @@ from fauna_operator.model.actions import (
     TransferLeadership,
 )
 from fauna_operator.model.desired import quorum, seconds
+from fauna_operator.model.enums import Reason
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S
@@ -42,7 +43,7 @@ def bootstrap(view: View) -> Outcome:
     member_id = identity.bootstrap_member_id
     if member_id not in view.observed.responses:
         why = view.observed.query_errors.get(member_id, "it has no pod yet")
-        return Outcome.stop("Bootstrapping", f"waiting for member {member_id}: {why}")
+        return Outcome.stop(Reason.BOOTSTRAPPING, f"waiting for member {member_id}: {why}")
     return Outcome((InitializeCluster(member_id, identity.cluster_id, identity.incarnation),))
 
 
@@ -52,7 +53,7 @@ def require_leader(view: View) -> Outcome:
         return NOTHING
     if emptied := emptied_members(view.observed):
         return Outcome.stop(
-            "VolumeLost",
+            Reason.VOLUME_LOST,
             f"the volumes of members {emptied} are empty and quorum is lost; restore from a "
             "backup or recover from a surviving member",
         )
@@ -60,7 +61,7 @@ def require_leader(view: View) -> Outcome:
         f"{member_id}: {why}" for member_id, why in view.observed.query_errors.items()
     )
     return Outcome.stop(
-        "NoLeader",
+        Reason.NO_LEADER,
         "no member reports a committed Raft configuration"
         + (f"; unreachable members: {errors}" if errors else "; an election may be in progress"),
     )
@@ -69,7 +70,7 @@ def require_leader(view: View) -> Outcome:
 def await_pending_change(view: View) -> Outcome:
     """End planning while a membership change is uncommitted."""
     if view.configuration.pending or view.configuration.voters_outgoing:
-        return Outcome.stop("ChangePending", "a membership change is being committed")
+        return Outcome.stop(Reason.CHANGE_PENDING, "a membership change is being committed")
     return NOTHING
 
 
@@ -91,7 +92,7 @@ def remove_lost_learner(view: View) -> Outcome:
         blocker = _self_healing_blocker(view)
         if blocker and learner.id not in view.desired.spec.replace_members:
             return Outcome.note(
-                "ReplaceBlocked", f"cannot replace member {learner.id} ({why}): {blocker}"
+                Reason.REPLACE_BLOCKED, f"cannot replace member {learner.id} ({why}): {blocker}"
             )
         return Outcome((change(view, "remove", learner.id),))
     return NOTHING
@@ -113,7 +114,9 @@ def replace_lost_voter(view: View) -> Outcome:
     if blocker and lost.id in view.desired.spec.replace_members:
         return NOTHING  # the limits do not apply to `replace_members`
     if blocker:
-        return Outcome.note("ReplaceBlocked", f"cannot replace member {lost.id} ({why}): {blocker}")
+        return Outcome.note(
+            Reason.REPLACE_BLOCKED, f"cannot replace member {lost.id} ({why}): {blocker}"
+        )
     if replacement is None:
         return add_member(view)
     leader = view.observed.leader
@@ -246,15 +249,15 @@ def promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> O
         return _abandon_learner(view, learner)
     no_node, pod = unschedulable_reason(view, learner.id), view.observed.pod(learner.id)
     if no_node and lost is None:  # it replaces no voter, so later rules may run
-        return Outcome.note("Unschedulable", f"member {learner.id}: {no_node}")
+        return Outcome.note(Reason.UNSCHEDULABLE, f"member {learner.id}: {no_node}")
     if why := no_node or (pod.unschedulable if pod is not None else ""):
-        return Outcome.stop("Unschedulable", f"member {learner.id}: {why}")
+        return Outcome.stop(Reason.UNSCHEDULABLE, f"member {learner.id}: {why}")
     behind = (
         f"{progress.lag} entries behind"
         if progress is not None
         else "not yet in contact with the leader"
     )
-    return Outcome.stop("CatchingUp", f"member {learner.id} is {behind}")
+    return Outcome.stop(Reason.CATCHING_UP, f"member {learner.id} is {behind}")
 
 
 def _abandon_learner(view: View, learner: Peer) -> Outcome:
@@ -267,7 +270,7 @@ def _abandon_learner(view: View, learner: Peer) -> Outcome:
         f"member {learner.id} is not catching up, and {abandoned} other new members were "
         "quarantined in the last 24 hours"
     )
-    return Outcome.note("CatchingUp", f"{why}; check its log for the cause")
+    return Outcome.note(Reason.CATCHING_UP, f"{why}; check its log for the cause")
 
 
 def _caught_up(view: View, learner: Peer) -> bool:
@@ -330,7 +333,7 @@ def remove_voter(view: View, member_id: int) -> Outcome:
     assert leader is not None, "require_leader runs first"
     if not view.has_quorum_without(member_id, voters_after=len(voters) - 1):
         return Outcome.stop(
-            "RemoveBlocked",
+            Reason.REMOVE_BLOCKED,
             f"cannot remove member {member_id}: the remaining healthy voters would not form "
             "a quorum",
         )
@@ -355,7 +358,9 @@ def drain_and_remove(view: View, member_id: int) -> Outcome:
     if drain == "serving" and pod is not None and pod.ready:
         return Outcome((DrainMember(member_id),))
     if drain == "draining":
-        return Outcome.stop("Draining", f"the clients of member {member_id} are moving to others")
+        return Outcome.stop(
+            Reason.DRAINING, f"the clients of member {member_id} are moving to others"
+        )
     return Outcome((change(view, "remove", member_id),))
 
 

@@ -16,6 +16,7 @@ from fauna_operator.controllers.cluster.plan.scheduling import is_new
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import has_wrong_class, in_use
 from fauna_operator.model import Delete, Peer
+from fauna_operator.model.enums import Reason
 
 # Long enough for the provisioner to report a failure, which then replaces the scheduler's reason.
 NO_NODE_S_MIN = 30.0
@@ -69,7 +70,7 @@ def _lacks_only_a_node(view: View, learner: Peer) -> bool:
     return (
         pod is not None
         and pod.problem is not None
-        and pod.problem.reason == "Unschedulable"
+        and pod.problem.reason == Reason.UNSCHEDULABLE
         and view.observed.unready_s.get(pod.uid, 0.0) > NO_NODE_S_MIN
         and not any(each.deleting for each in view.observed.inventory.pods)  # about to free a node
     )
@@ -126,7 +127,7 @@ def _add_successor(view: View) -> Outcome:
     for learner in view.configuration.learners:
         if is_new(view, learner.id):
             message = f"the next replacement waits until member {learner.id} has joined"
-            return Outcome.note("CatchingUp", message)
+            return Outcome.note(Reason.CATCHING_UP, message)
     return membership.add_member(view)
 
 
@@ -135,7 +136,7 @@ def _take_over(view: View, successor: Peer, outgoing: int) -> Outcome:
     progress, pod = view.observed.progress(successor.id), view.observed.pod(successor.id)
     if progress is not None and progress.caught_up and progress.nonce:
         if pod is None or not pod.ready:
-            return Outcome.stop("CatchingUp", f"member {successor.id} is not Ready yet")
+            return Outcome.stop(Reason.CATCHING_UP, f"member {successor.id} is not Ready yet")
         if not _is_voter(view, outgoing):
             return membership.drain_and_remove(view, outgoing)
     return membership.promote_when_ready(view, successor)

@@ -32,6 +32,7 @@ from fauna_operator.model.actions import Event
 from fauna_operator.model.certificates import RENEW_BEFORE_S
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
+from fauna_operator.model.enums import EventReason, PodReason, Reason
 from fauna_operator.model.names import (
     DELETE_AFTER,
     NONCE,
@@ -41,7 +42,6 @@ from fauna_operator.model.names import (
     TEMPLATE_HASH,
 )
 from fauna_operator.model.objects import Manifest
-from fauna_operator.model.problems import SIDECAR_NOT_READY
 from fauna_operator.render import (
     ca_config_map,
     disruption_budget,
@@ -55,15 +55,20 @@ from fauna_operator.render.network_policy import network_policy, network_policy_
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 LEADERLESS_S_MAX = 5.0  # a member stays out of the client Services during a shorter election
+# For each kind of object that the API server may reject: the spec field behind it, and the reason.
+REFUSALS = {
+    "NetworkPolicy": ("networkPolicy", Reason.NETWORK_POLICY_REFUSED),
+    "Service": ("services", Reason.SERVICE_REFUSED),
+}
 CANNOT_START = frozenset(
     {
-        "CrashLoopBackOff",
-        "CreateContainerConfigError",
-        "CreateContainerError",
-        "ErrImagePull",
-        "ImagePullBackOff",
-        "InvalidImageName",
-        "RunContainerError",
+        PodReason.CRASH_LOOP_BACK_OFF,
+        PodReason.CREATE_CONTAINER_CONFIG_ERROR,
+        PodReason.CREATE_CONTAINER_ERROR,
+        PodReason.ERR_IMAGE_PULL,
+        PodReason.IMAGE_PULL_BACK_OFF,
+        PodReason.INVALID_IMAGE_NAME,
+        PodReason.RUN_CONTAINER_ERROR,
     }
 )
 
@@ -80,7 +85,7 @@ def ensure_objects(view: View) -> Outcome:
             f"Secret {desired.name}-ca is missing: members keep serving, but no member can "
             "join and the operator cannot query them; restore the Secret"
         )
-        blockers.append(Blocked("CASecretMissing", message))
+        blockers.append(Blocked(Reason.CA_SECRET_MISSING, message))
     root_secret = ensure_source(view)
     actions += root_secret.actions
     blockers += root_secret.blocked
@@ -100,7 +105,9 @@ def ensure_objects(view: View) -> Outcome:
         manifests.append(ca_config_map(desired, inventory.ca.pem))
     if view.server_secret_unusable:
         prefix = f"spec.tls refers to Secret {desired.spec.tls.secret.server_secret_name}, which "
-        blockers.append(Blocked("ServerSecretUnusable", prefix + inventory.server_secret_error))
+        blockers.append(
+            Blocked(Reason.SERVER_SECRET_UNUSABLE, prefix + inventory.server_secret_error)
+        )
     applied = _apply_changed(view, manifests)
     return Outcome((*actions, *applied.actions), (*blockers, *applied.blocked))
 
@@ -120,9 +127,9 @@ def _apply_changed(view: View, manifests: list[Manifest]) -> Outcome:
         if is_up_to_date(inventory.objects.get(f"{kind}/{metadata['name']}"), manifest):
             continue
         if why := view.observed.rejections.get(metadata.get("annotations", {}).get(TEMPLATE_HASH)):
-            field = "networkPolicy" if kind == "NetworkPolicy" else "services"
+            field, reason = REFUSALS[kind]
             message = f"cannot apply spec.{field} to {kind} {metadata['name']}: {why}"
-            blockers.append(Blocked(f"{kind}Refused", message))
+            blockers.append(Blocked(reason, message))
         else:
             actions.append(Apply(manifest))
     return Outcome(tuple(actions), tuple(blockers))
@@ -200,7 +207,9 @@ def ensure_pvcs(view: View) -> Outcome:
             for member_id in missing
             if names[member_id] not in rejections
         ),
-        tuple(Blocked("CreateRefused", rejections[n]) for n in names.values() if n in rejections),
+        tuple(
+            Blocked(Reason.CREATE_REFUSED, rejections[n]) for n in names.values() if n in rejections
+        ),
     )
 
 
@@ -249,9 +258,9 @@ def ensure_pods(view: View) -> Outcome:
         if usable and not deferred and view.observed.pod(member_id) is None:
             if member_id in predecessors:
                 message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
-                blockers.append(Blocked("Adopting", f"waiting for {message} to terminate"))
+                blockers.append(Blocked(Reason.ADOPTING, f"waiting for {message} to terminate"))
             elif why := rejections.get(view.desired.member(member_id)):
-                blockers.append(Blocked("CreateRefused", why))
+                blockers.append(Blocked(Reason.CREATE_REFUSED, why))
             else:
                 actions.append(Create(member_pod(view.effective_desired, view.identity, member_id)))
     return Outcome(tuple(actions), tuple(blockers))
@@ -289,8 +298,9 @@ def _may_be_member(view: View, member_id: int) -> bool:
 
 
 def _cannot_start(pod: Pod) -> bool:
-    reason = pod.problem.reason if pod.problem else ""
-    is_held_up = reason == SIDECAR_NOT_READY or (pod.phase, reason) == ("Pending", "FailedMount")
+    reason = pod.problem.reason if pod.problem else None
+    cannot_mount = pod.phase == "Pending" and reason == PodReason.FAILED_MOUNT
+    is_held_up = cannot_mount or reason == PodReason.SIDECAR_NOT_READY
     return not pod.ready and bool(pod.waiting in CANNOT_START or pod.unschedulable or is_held_up)
 
 
@@ -394,7 +404,7 @@ def retire_members(view: View) -> Outcome:
     ]
     if terminating and not actions:
         return Outcome.note(
-            "Retiring",
+            Reason.RETIRING,
             f"waiting for the pods of removed members to terminate: {', '.join(terminating)}",
         )
     return Outcome(tuple(actions))
@@ -411,7 +421,7 @@ def _quarantine(view: View, pvc: Pvc) -> Annotate:
         message = f"{pvc.name} is quarantined and will be deleted after {iso(delete_after)}"
     labels = {QUARANTINED: "true"}
     action = _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
-    return msgspec.structs.replace(action, notice=Event("VolumeQuarantined", message))
+    return msgspec.structs.replace(action, notice=Event(EventReason.VOLUME_QUARANTINED, message))
 
 
 def _annotate(

@@ -21,11 +21,11 @@ from fauna_operator.controllers.cluster.plan.scheduling import (
     is_new,
     unschedulable_reason,
 )
-from fauna_operator.controllers.cluster.plan.staging import INVALID_WINDOW
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
 from fauna_operator.model.actions import Delete, TransferLeadership
 from fauna_operator.model.desired import quorum
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.problems import QUOTA_EXCEEDED
 from fauna_operator.render import template_config_map, template_hash
 
@@ -35,7 +35,7 @@ def report_invalid_templates(view: View) -> Outcome:
     bootstrapped = view.identity.bootstrapped
     forbidden = view.policy.restrictions.spec_error(view.desired.spec, bootstrapped=bootstrapped)
     error = forbidden or next(iter(view.template_errors.values()), "")
-    reason = "NotAllowed" if forbidden else "InvalidPodTemplate"
+    reason = Reason.NOT_ALLOWED if forbidden else Reason.INVALID_POD_TEMPLATE
     if not error:
         return NOTHING
     if not bootstrapped:
@@ -46,7 +46,7 @@ def report_invalid_templates(view: View) -> Outcome:
 def report_invalid_window(view: View) -> Outcome:
     """Report a maintenance window that can never open."""
     error = view.staging.window_error
-    return Outcome.note(INVALID_WINDOW, error) if error else NOTHING
+    return Outcome.note(Reason.INVALID_MAINTENANCE_WINDOW, error) if error else NOTHING
 
 
 def detect_failed_rollout(view: View) -> Outcome:
@@ -62,7 +62,7 @@ def detect_failed_rollout(view: View) -> Outcome:
             _template_error(view) or f"a member did not become Ready with template {history.failed}"
         )
         return Outcome.note(
-            "RolloutStuck",
+            Reason.ROLLOUT_STUCK,
             f"{error}; rolled back to template {history.good} (pods still on the new "
             f"template: {', '.join(remaining) or 'none'}). Correct the spec, or retry with "
             f"`kubectl fauna restart {view.desired.name}`",
@@ -74,7 +74,7 @@ def detect_failed_rollout(view: View) -> Outcome:
         return NOTHING
     if _feature_level(view) > history.feature_level:
         return Outcome.note(
-            "RolloutStuck",
+            Reason.ROLLOUT_STUCK,
             f"{why}; cannot roll back, because the feature level was raised and only the "
             "new version can read the data. Correct the spec",
         )
@@ -123,7 +123,7 @@ def protect_deleted_pvcs(view: View) -> Outcome:
     if not at_risk:
         return NOTHING
     return Outcome.stop(
-        "RolloutStuck",
+        Reason.ROLLOUT_STUCK,
         f"the PVCs of {', '.join(at_risk)} are being deleted, so restarting these pods "
         "would destroy their data; the rollout continues once these members are "
         "replaced (see spec.selfHealing)",
@@ -169,7 +169,7 @@ def _restart(view: View, victim: Pod, target_hash: str) -> Outcome:
     waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:
         first = waiting[0] if waiting else victim.member_id
-        return Outcome.stop("WaitingForMember", f"member {first} is not ready yet")
+        return Outcome.stop(Reason.WAITING_FOR_MEMBER, f"member {first} is not ready yet")
     if victim.member_id == leader.member_id and len(voters) > 1:
         return Outcome(
             (

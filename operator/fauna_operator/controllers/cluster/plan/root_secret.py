@@ -17,6 +17,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.actions import Event
 from fauna_operator.model.desired import seconds
+from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.root_secrets import PREVIOUS_MAX, RootSecret, RootSecretSet, defect
 
 
@@ -27,10 +28,10 @@ def source_problem(desired: Desired, observed: Observed) -> Blocked | None:
     kept = "; the previous root secret stays in force" if state.stored else ""
     if state.requested is None:
         message = f"spec.auth.rootSecret refers to {place}, which does not exist{kept}"
-        return Blocked("RootSecretMissing", message)
+        return Blocked(Reason.ROOT_SECRET_MISSING, message)
     if why := defect(state.requested.secret):
         message = f"the root secret in {place} {why}; generate one with `openssl rand -hex 32`"
-        return Blocked("RootSecretInvalid", message + kept)
+        return Blocked(Reason.ROOT_SECRET_INVALID, message + kept)
     return None
 
 
@@ -43,7 +44,11 @@ def ensure_source(view: View) -> Outcome:
             f"Secret {desired.root_secret} did not exist, so it was generated with a new root "
             "secret; the previous one stops working after spec.auth.rootSecretOverlap"
         )
-        notice = Event("RootSecretRegenerated", message, warning=True) if state.stored else None
+        notice = (
+            Event(EventReason.ROOT_SECRET_REGENERATED, message, warning=True)
+            if state.stored
+            else None
+        )
         return Outcome((CreateRootSecret(desired.root_secret, reference.key, notice),))
     problem = source_problem(desired, view.observed)
     return Outcome(blocked=(problem,)) if problem else NOTHING

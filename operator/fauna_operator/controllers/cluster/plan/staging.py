@@ -22,14 +22,12 @@ from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
 from fauna_operator.model.actions import Staging, Upgrade
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import MaintenanceWindow, Spec, seconds
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.observed import OtherUpgrades
 from fauna_operator.render import template_hash
 
 if TYPE_CHECKING:
     from fauna_operator.controllers.cluster.plan.view import View
-
-QUEUED = "WaitingForOtherClusters"
-INVALID_WINDOW = "InvalidMaintenanceWindow"
 
 
 class Window(msgspec.Struct, frozen=True):
@@ -78,32 +76,38 @@ def decide(facts: Situation, now: float) -> Staging:
     )
 
 
-def _obstacle(facts: Situation, turn: Upgrade | None) -> tuple[str, str]:
-    """Return the reason and the message for which the next restart waits, or two empty strings."""
+def _obstacle(facts: Situation, turn: Upgrade | None) -> tuple[Reason | None, str]:
+    """Return the reason and the message for which the next restart waits, or None and ""."""
     window = facts.window
     if facts.has_failed or facts.is_stopped or not facts.has_old_pods:
-        return "", ""
+        return None, ""
     if not window.is_open and not facts.is_urgent:
         if window.error:
-            return INVALID_WINDOW, window.error
-        return "OutsideMaintenanceWindow", f"the next maintenance window opens at {window.opens_at}"
+            return Reason.INVALID_MAINTENANCE_WINDOW, window.error
+        return (
+            Reason.OUTSIDE_MAINTENANCE_WINDOW,
+            f"the next maintenance window opens at {window.opens_at}",
+        )
     if not facts.is_upgrade or (turn is not None and turn.state == "Rolling"):
-        return "", ""
+        return None, ""
     return _obstacle_to_turn(facts)
 
 
-def _obstacle_to_turn(facts: Situation) -> tuple[str, str]:
+def _obstacle_to_turn(facts: Situation) -> tuple[Reason | None, str]:
     others = facts.others
     if not facts.is_healthy:
-        return "MembersNotHealthy", "the upgrade begins when all members are healthy"
+        return Reason.MEMBERS_NOT_HEALTHY, "the upgrade begins when all members are healthy"
     if others.halted:
-        return "UpgradeHalted", (
+        return Reason.UPGRADE_HALTED, (
             "the upgrade has failed in another cluster; it continues when the operator's "
             "administrator has resolved that"
         )
     if not others.has_room:
-        return QUEUED, "the operator upgrades a few clusters at a time, and this one is waiting"
-    return "", ""
+        return (
+            Reason.WAITING_FOR_OTHER_CLUSTERS,
+            "the operator upgrades a few clusters at a time, and this one is waiting",
+        )
+    return None, ""
 
 
 def window_state(window: MaintenanceWindow, now: float) -> Window:

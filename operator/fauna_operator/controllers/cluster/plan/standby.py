@@ -14,6 +14,7 @@ from fauna_operator.controllers.cluster.role import confirmed_promotion, replayi
 from fauna_operator.model import Blocked, Create, Delete, DemoteCluster, PromoteCluster
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.desired import Promote
+from fauna_operator.model.enums import Reason, ReplayReason
 from fauna_operator.model.names import STANDBY
 from fauna_operator.model.restores import TERMINAL_PHASES
 from fauna_operator.render.restores import reseed_restore
@@ -35,7 +36,7 @@ def change_role(view: View) -> Outcome:
     if request is None:
         return _report_unmet_spec(view)
     if not leader.open:
-        return Outcome.note("PromotionPending", "waiting for the voters to join")
+        return Outcome.note(Reason.PROMOTION_PENDING, "waiting for the voters to join")
     return _promote(view, leader.member_id, request)
 
 
@@ -48,14 +49,14 @@ def _demote_primary(view: View, leader: int, *, is_open: bool) -> Outcome:
             return NOTHING
         if role.promotion is not None:
             return Outcome.note(
-                "DemotionNotConfirmed",
+                Reason.DEMOTION_NOT_CONFIRMED,
                 f"the cluster was promoted at {role.promotion.time} and remains writable; remove "
                 "spec.standby or, to demote it, set spec.standby.demote.confirm to "
                 f"{role.confirmation_code}",
             )
     if is_open and not view.desired.spec.backup.archive.enabled:
         return Outcome.note(
-            "DemotionRefused",
+            Reason.DEMOTION_REFUSED,
             "the cluster remains writable, because no standby could receive its last writes; "
             "enable spec.backup.archive, or remove spec.standby",
         )
@@ -67,7 +68,7 @@ def _promote(view: View, leader: int, request: Promote) -> Outcome:
     response, action = view.observed.promotion_response, PromoteCluster(leader, request)
     if response is None or response.request != request:
         return Outcome((action,))
-    reason = "PromotionPending" if response.is_pending else "PromotionRefused"
+    reason = Reason.PROMOTION_PENDING if response.is_pending else Reason.PROMOTION_REFUSED
     is_due = response.age_s >= (PENDING_RETRY_S if response.is_pending else REFUSED_RETRY_S)
     return Outcome((action,) if is_due else (), (Blocked(reason, response.message),))
 
@@ -80,16 +81,18 @@ def _report_unmet_spec(view: View) -> Outcome:
             "spec.standby.promote is not meant for it" if spec.standby else "it was not promoted"
         )
         return Outcome.note(
-            "PromotionNotConfirmed",
+            Reason.PROMOTION_NOT_CONFIRMED,
             f"the cluster remains a standby, because {cause}; to make it writable, run kubectl "
             f"fauna promote {view.desired.name}, or set spec.standby.promote with confirm: "
             f"{role.confirmation_code}",
         )
     if role.awaits_token and spec.backup.archive.enabled:
         why = "the cluster is demoted; its token is published when its last entry is archived"
-        return Outcome.note("ArchivingDemotion", why)
+        return Outcome.note(Reason.ARCHIVING_DEMOTION, why)
     status, reason, message = replaying(view.desired, view.observed)
-    is_expected = reason == "NoSource" or (reason == "WaitingForSource" and not role.follows_source)
+    is_expected = reason == Reason.NO_SOURCE or (
+        reason == ReplayReason.WAITING_FOR_SOURCE and not role.follows_source
+    )
     return NOTHING if status == "True" or is_expected else Outcome.note(reason, message)
 
 
@@ -104,7 +107,7 @@ def reseed(view: View) -> Outcome:
             "the standby is not reseeded while it is being promoted, or while it has writes of its "
             "own; to discard these, set spec.standby.reseed.discardWrites to true"
         )
-        return Outcome.note("ReseedRefused", why) if is_requested else NOTHING
+        return Outcome.note(Reason.RESEED_REFUSED, why) if is_requested else NOTHING
     if not is_requested and view.observed.replay_gap_s < GAP_S_MIN:
         return NOTHING
     return _run_reseed(view)
@@ -116,11 +119,11 @@ def _run_reseed(view: View) -> Outcome:
         return Outcome((Create(reseed_restore(view.desired, view.identity)),))
     status = request.status
     if status.phase not in TERMINAL_PHASES:
-        return Outcome.note("Reseeding", f"FaunaRestore {request.name}: {status.message}")
+        return Outcome.note(Reason.RESEEDING, f"FaunaRestore {request.name}: {status.message}")
     # An attempt that has allocated a member leaves a volume behind, so it is not repeated.
     if status.member or view.now - epoch(status.completed_at) < RESEED_RETRY_S:
         why = f"FaunaRestore {request.name} failed; delete it to try again: {status.message}"
-        return Outcome.note("ReseedFailed", why)
+        return Outcome.note(Reason.RESEED_FAILED, why)
     version = request.resource["metadata"]["resourceVersion"]
     return Outcome((Delete("FaunaRestore", request.name, request.uid, version, "retrying"),))
 

@@ -27,6 +27,7 @@ from fauna_operator.model import (
 )
 from fauna_operator.model.actions import Staging
 from fauna_operator.model.desired import quorum, seconds
+from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import merge
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.observed import CONTACT_MS_MAX
@@ -65,12 +66,12 @@ class Outcome(msgspec.Struct, frozen=True):
     blocked: tuple[Blocked, ...] = ()
 
     @classmethod
-    def stop(cls, reason: str, message: str) -> "Outcome":
+    def stop(cls, reason: AnyReason, message: str) -> "Outcome":
         """Report a blocker and end planning."""
         return cls(blocked=(Blocked(reason, message, final=True),))
 
     @classmethod
-    def note(cls, reason: str, message: str) -> "Outcome":
+    def note(cls, reason: AnyReason, message: str) -> "Outcome":
         """Report a blocker and let later rules run."""
         return cls(blocked=(Blocked(reason, message),))
 

@@ -7,8 +7,8 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
-from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
-from fauna_operator.controllers.cluster.role import REPLAYING, STOP_REASONS, replaying, role_status
+from fauna_operator.controllers.cluster.role import replaying, role_status
+from fauna_operator.controllers.cluster.status.effects import effect_of, needs_intervention
 from fauna_operator.controllers.cluster.status.operation import current_operation
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_ready
 from fauna_operator.controllers.cluster.volumes import (
@@ -18,163 +18,125 @@ from fauna_operator.controllers.cluster.volumes import (
     volumes_ready,
 )
 from fauna_operator.model import Blocked, Create, Desired, Observed, Plan
-from fauna_operator.model.conditions import ConditionState, find_condition, readiness
+from fauna_operator.model.conditions import (
+    ConditionState,
+    ConditionStates,
+    condition_status,
+    find_condition,
+    readiness,
+)
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quorum
+from fauna_operator.model.enums import AnyReason, ClusterPhase, ConditionType, OperationType, Reason
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PERSISTENT_REASONS, creation_failure
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 RESUME_S_MAX = 300.0  # a cluster that has no leader this long after hibernation has an outage
-HIBERNATION_REASONS = ("Hibernating", "Hibernated", "Resuming")  # of the Available condition
-# The reason of the Progressing condition for each blocking reason.
-PROGRESS_REASONS = {
-    "Adopting": "Bootstrapping",
-    "Bootstrapping": "Bootstrapping",
-    "CheckingBackups": "Bootstrapping",
-    **dict.fromkeys(OBSTACLE_REASONS, "Stalled"),
-    "InconsistentVolumes": "Stalled",
-    "UnclaimedVolumes": "Stalled",
-    "CatchingUp": "Scaling",
-    "ChangePending": "Scaling",
-    "Draining": "Scaling",
-    "Retiring": "Scaling",
-    "Hibernating": "Hibernating",
-    "WaitingForMember": "Updating",
-    "RolloutStuck": "Stalled",
-    "InvalidPodTemplate": "Stalled",
-    "NameConflict": "Stalled",
-    "NotAllowed": "Stalled",
-    "RemoveBlocked": "Stalled",
-    "ReplaceBlocked": "Stalled",
-    "Unschedulable": "Unschedulable",
-    "CreateRefused": "Stalled",
-    "ReconcileFailed": "Stalled",
-    "Recovering": "Restoring",
-    "Restoring": "Restoring",
-    "RestoreFailed": "Stalled",
-    "AutoRestoreBlocked": "Stalled",
-    "SeedFailed": "Restoring",
-    "Reseeding": "Restoring",
-    "ArchivingDemotion": "Demoting",
-    "PromotionPending": "Promoting",
-}
+# The reasons of Available that the Hibernated condition repeats.
+HIBERNATION_REASONS = (Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING)
 # The reason of the Progressing condition for each type of `status.operation`.
 OPERATION_REASONS = {
-    "AddMember": "Scaling",
-    "Bootstrap": "Bootstrapping",
-    "RemoveMember": "Scaling",
-    "ReplaceMember": "Replacing",
-    "Rollout": "Updating",
+    OperationType.ADD_MEMBER: Reason.SCALING,
+    OperationType.BOOTSTRAP: Reason.BOOTSTRAPPING,
+    OperationType.REMOVE_MEMBER: Reason.SCALING,
+    OperationType.REPLACE_MEMBER: Reason.REPLACING,
+    OperationType.ROLLOUT: Reason.UPDATING,
 }
-STALLED_REASONS = ("Stalled", "Unschedulable")  # these do not resolve without intervention
-# The reasons of Ready that say only that a pod is being waited for. Its problem replaces them.
-WAITING_REASONS = (
-    "Adopting",
-    "Bootstrapping",
-    "CatchingUp",
-    "CheckingBackups",
-    "MembersNotReady",
-    "Restoring",
-    "Resuming",
-    "WaitingForMember",
-)
-# The reasons of Ready that make the Stalled condition true.
-INTERVENTION_REASONS = PERSISTENT_REASONS | {
-    *OBSTACLE_REASONS,
-    *STOP_REASONS,
-    "AutoRestoreBlocked",
-    "CASecretMissing",
-    "DemotionNotConfirmed",
-    "DemotionRefused",
-    "DiskFull",
-    "HibernationBlocked",
-    "IdentityMismatch",
-    "InconsistentVolumes",
-    "InvalidMaintenanceWindow",
-    "NetworkPolicyRefused",
-    "PromotionNotConfirmed",
-    "PromotionRefused",
-    "RemoveBlocked",
-    "ReplaceBlocked",
-    "ReseedFailed",
-    "ReseedRefused",
-    "RestoreFailed",
-    "RolloutStuck",
-    "RootSecretInvalid",
-    "ServiceRefused",
-    "UnclaimedVolumes",
-    "VolumeLost",
+STALLED_REASONS = (Reason.STALLED, Reason.UNSCHEDULABLE)  # these need intervention
+# The phase of a cluster that is not available, by the reason of Available.
+UNAVAILABLE_PHASES: dict[AnyReason, ClusterPhase] = {
+    Reason.BOOTSTRAPPING: ClusterPhase.BOOTSTRAPPING,
+    Reason.DISK_FULL: ClusterPhase.DISK_FULL,
+    Reason.HIBERNATING: ClusterPhase.HIBERNATING,
+    Reason.HIBERNATED: ClusterPhase.HIBERNATED,
+    Reason.RESUMING: ClusterPhase.RESUMING,
+    Reason.UNREACHABLE: ClusterPhase.UNREACHABLE,
+    Reason.UNOBSERVED: ClusterPhase.UNOBSERVED,
 }
-DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")
+# The phase of an available cluster that is progressing, by the reason of Progressing.
+PROGRESS_PHASES: dict[AnyReason, ClusterPhase] = {
+    Reason.SCALING: ClusterPhase.SCALING,
+    Reason.UPDATING: ClusterPhase.UPDATING,
+    Reason.REPLACING: ClusterPhase.REPLACING,
+}
 
 
 def condition_states(
     desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked], now: float
-) -> dict[str, ConditionState]:
+) -> ConditionStates:
     """Return the state of each condition that the cluster controller owns, by condition type."""
     operation = OPERATION_REASONS.get(
         current_operation(desired, observed, plan, now).get("type", "")
     )
-    if operation == "Bootstrapping" and _is_restored(observed):
-        operation = "Restoring"
+    if operation == Reason.BOOTSTRAPPING and _is_restored(observed):
+        operation = Reason.RESTORING
     blocked = (*_refusal_being_retried(observed, plan), *blocked)
     available = _hibernation(desired, observed, plan) or _available(desired, observed)
     ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
-    stalled = ready[1] in INTERVENTION_REASONS
-    suspended = desired.spec.paused or ready[1] == "Hibernated"
-    hibernated = str(available[1] == "Hibernated"), *available[1:]
-    resuming = available[1] == "Resuming" and not desired.spec.paused
+    stalled = needs_intervention(ready[1])
+    suspended = desired.spec.paused or ready[1] == Reason.HIBERNATED
+    hibernated = condition_status(available[1] == Reason.HIBERNATED), *available[1:]
+    resuming = available[1] == Reason.RESUMING and not desired.spec.paused
     # An operation continues through routine steps, and through an election but not an outage.
     is_electing = plan.rule == "require_leader" and available[0] == "True"
-    routine = (operation or "Reconciling") if plan.actions else operation if is_electing else None
-    stopped = available[1] in ("Hibernating", "Hibernated")
-    states = {
-        "Available": available,
-        **({"Ready": ready} if suspended else readiness(ready, stalled=stalled)),
-        "Progressing": _progressing(
-            plan, blocked, observed, operation, "Resuming" if resuming else routine
+    routine = (
+        (operation or Reason.RECONCILING) if plan.actions else operation if is_electing else None
+    )
+    stopped = available[1] in (Reason.HIBERNATING, Reason.HIBERNATED)
+    states: ConditionStates = {
+        ConditionType.AVAILABLE: available,
+        **({ConditionType.READY: ready} if suspended else readiness(ready, stalled=stalled)),
+        ConditionType.PROGRESSING: _progressing(
+            plan, blocked, observed, operation, Reason.RESUMING if resuming else routine
         ),
-        "Degraded": (
+        ConditionType.DEGRADED: (
             _degraded_in_hibernation(observed) if stopped else _degraded(desired, observed, blocked)
         ),
-        "QuorumAtRisk": _quorum_at_risk(observed),
-        "TopologySatisfied": _topology_satisfied(observed),
-        "TLSReady": _tls_ready(observed, blocked, now),
-        "RootSecretReady": root_secret_ready(desired, observed),
-        "VolumesReady": volumes_ready(desired, observed),
-        "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
-        "Hibernated": (
-            hibernated if available[1] in HIBERNATION_REASONS else ("False", "NotHibernated", "")
+        ConditionType.QUORUM_AT_RISK: _quorum_at_risk(observed),
+        ConditionType.TOPOLOGY_SATISFIED: _topology_satisfied(observed),
+        ConditionType.TLS_READY: _tls_ready(observed, blocked, now),
+        ConditionType.ROOT_SECRET_READY: root_secret_ready(desired, observed),
+        ConditionType.VOLUMES_READY: volumes_ready(desired, observed),
+        ConditionType.PAUSED: (
+            ("True", Reason.PAUSED, "") if desired.spec.paused else ("False", Reason.NOT_PAUSED, "")
+        ),
+        ConditionType.HIBERNATED: (
+            hibernated
+            if available[1] in HIBERNATION_REASONS
+            else ("False", Reason.NOT_HIBERNATED, "")
         ),
         **_drain_blocked(desired, observed),
     }
     if role_status(desired, observed).standby is not None:
-        states[REPLAYING] = replaying(desired, observed)
+        states[ConditionType.REPLAYING] = replaying(desired, observed)
     if plan.staging.reason:
-        states["UpdatePending"] = "True", plan.staging.reason, plan.staging.message
+        states[ConditionType.UPDATE_PENDING] = "True", plan.staging.reason, plan.staging.message
     if stopped:  # these are unknown for lack of a leader, which is not a fault here
         states |= dict.fromkeys(
-            ("QuorumAtRisk", "TopologySatisfied"), ("Unknown", "Hibernated", "")
+            (ConditionType.QUORUM_AT_RISK, ConditionType.TOPOLOGY_SATISFIED),
+            ("Unknown", Reason.HIBERNATED, ""),
         )
     return states
 
 
-def phase(desired: Desired, states: Mapping[str, ConditionState]) -> str:
+def phase(desired: Desired, states: ConditionStates) -> ClusterPhase:
     """Summarize the conditions in one word for display. Automation should read the conditions."""
-    available, available_reason, _ = states["Available"]
-    progressing, progress_reason, _ = states["Progressing"]
+    available, available_reason, _ = states[ConditionType.AVAILABLE]
+    progressing, progress_reason, _ = states[ConditionType.PROGRESSING]
     if desired.deleting:
-        return "Terminating"
+        return ClusterPhase.TERMINATING
     if desired.spec.paused:
-        return "Paused"
-    if available_reason == "Restoring" or (progressing, progress_reason) == ("True", "Restoring"):
-        return "Recovering"
+        return ClusterPhase.PAUSED
+    is_restoring = progressing == "True" and progress_reason == Reason.RESTORING
+    if is_restoring or available_reason == Reason.RESTORING:
+        return ClusterPhase.RECOVERING
     if available != "True":
-        return "QuorumLost" if available_reason in ("QuorumLost", "NoLeader") else available_reason
-    if progressing == "True" and progress_reason in ("Scaling", "Updating", "Replacing"):
-        return progress_reason
-    return "Degraded" if states["Degraded"][0] == "True" else "Running"
+        return UNAVAILABLE_PHASES.get(available_reason, ClusterPhase.QUORUM_LOST)
+    if progressing == "True" and progress_reason in PROGRESS_PHASES:
+        return PROGRESS_PHASES[progress_reason]
+    is_degraded = states[ConditionType.DEGRADED][0] == "True"
+    return ClusterPhase.DEGRADED if is_degraded else ClusterPhase.RUNNING
 
 
 def is_reachable(observed: Observed, member_id: int) -> bool:
@@ -190,13 +152,14 @@ def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionS
     """Return the Available condition of a cluster that is stopped on purpose, otherwise None."""
     inventory, identity = observed.inventory, observed.status_identity
     if desired.spec.hibernated and not inventory.pods and not inventory.predecessor_pods:
-        return "False", "Hibernated", "the members are stopped and their volumes are kept"
+        return "False", Reason.HIBERNATED, "the members are stopped and their volumes are kept"
     if plan.rule == "hibernate":
-        return "False", "Hibernating", "the members are stopping"
-    was_stopped = find_condition(observed.status, "Available").get("reason") in HIBERNATION_REASONS
+        return "False", Reason.HIBERNATING, "the members are stopping"
+    previous = find_condition(observed.status, ConditionType.AVAILABLE)
+    was_stopped = previous.get("reason") in HIBERNATION_REASONS
     has_data = identity is not None and identity.bootstrapped
     if was_stopped and has_data and not observed.leader and observed.leaderless_s < RESUME_S_MAX:
-        return "False", "Resuming", "the members are starting after hibernation"
+        return "False", Reason.RESUMING, "the members are starting after hibernation"
     return None
 
 
@@ -210,11 +173,11 @@ def _degraded_in_hibernation(observed: Observed) -> ConditionState:
     kept = {pvc.name for pvc in observed.inventory.pvcs if pvc.phase != "Lost"}
     claims = [entry.get("claimName", "") for entry in members_with_volumes(observed)]
     if lost := [name for name in claims if name not in kept]:
-        return "True", "VolumeLost", f"the volumes of PVCs {', '.join(lost)} no longer exist"
-    return "False", "Hibernated", ""
+        return "True", Reason.VOLUME_LOST, f"the volumes of PVCs {', '.join(lost)} no longer exist"
+    return "False", Reason.HIBERNATED, ""
 
 
-def _drain_blocked(desired: Desired, observed: Observed) -> dict[str, ConditionState]:
+def _drain_blocked(desired: Desired, observed: Observed) -> ConditionStates:
     """Return DrainBlocked if the budget keeps a voter on a cordoned node, and otherwise {}."""
     configuration = observed.configuration
     if configuration is None or not desired.spec.enable_pdb:
@@ -225,17 +188,17 @@ def _drain_blocked(desired: Desired, observed: Observed) -> dict[str, ConditionS
     held = next((pod for pod in ready if pod.node in cordoned), None)
     if held is None or len(ready) > quorum(max(len(pods), desired.spec.voters)):
         return {}
-    reason, advice = "QuorumAtRisk", "the drain continues when the other voters are Ready"
+    reason, advice = Reason.QUORUM_AT_RISK, "the drain continues when the other voters are Ready"
     if desired.spec.voters == 1:
         reason, advice = (
-            "SingleMember",
+            Reason.SINGLE_MEMBER,
             (
                 f"move it with `kubectl fauna replace {desired.name} {held.name}`, or accept "
                 "downtime by setting spec.enablePDB to false"
             ),
         )
     message = f"the PodDisruptionBudget keeps {held.name} on the cordoned node {held.node}"
-    return {"DrainBlocked": ("True", reason, f"{message}; {advice}")}
+    return {ConditionType.DRAIN_BLOCKED: ("True", reason, f"{message}; {advice}")}
 
 
 def _available(desired: Desired, observed: Observed) -> ConditionState:
@@ -244,18 +207,17 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
     if leader is not None and config is not None:
         voters = len(config.voters)
         if not leader.open:
-            reason = "Restoring" if _is_restored(observed) else "Bootstrapping"
+            reason = Reason.RESTORING if _is_restored(observed) else Reason.BOOTSTRAPPING
             return "False", reason, f"{voters} of {desired.spec.voters} voters have joined"
         if leader.writes not in ("all", None):
             refused = "all writes" if leader.writes == "none" else "writes other than deletions"
             _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
-            return "False", "DiskFull", f"{refused} are refused: {cause}"
-        down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
-        healthy = "True", "QuorumHealthy", f"all {voters} voters are in contact with the leader"
-        degraded = "True", "QuorumDegraded", f"the leader cannot reach members {down}"
-        return degraded if down else healthy
+            return "False", Reason.DISK_FULL, f"{refused} are refused: {cause}"
+        if down := [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]:
+            return "True", Reason.QUORUM_DEGRADED, f"the leader cannot reach members {down}"
+        return "True", Reason.QUORUM_HEALTHY, f"all {voters} voters are in contact with the leader"
     if identity is None or not identity.bootstrapped:
-        return "False", "Bootstrapping", _bootstrap_message(desired, observed)
+        return "False", Reason.BOOTSTRAPPING, _bootstrap_message(desired, observed)
     return _available_without_leader(desired, observed)
 
 
@@ -276,7 +238,8 @@ def _bootstrap_message(desired: Desired, observed: Observed) -> str:
 
 def _available_without_leader(desired: Desired, observed: Observed) -> ConditionState:
     """Report the cause of an outage, but keep the previous state while an election can succeed."""
-    previous, elapsed_s = find_condition(observed.status, "Available"), observed.since_leader_s
+    previous = find_condition(observed.status, ConditionType.AVAILABLE)
+    elapsed_s = observed.since_leader_s
     voters = int(observed.status.get("voters", desired.spec.voters))
     members = {key for key, response in observed.responses.items() if response.state == "member"}
     members -= set(emptied_members(observed))
@@ -285,13 +248,13 @@ def _available_without_leader(desired: Desired, observed: Observed) -> Condition
     if previous and electing and len(running) >= quorum(voters):
         return previous.get("status", ""), previous.get("reason", ""), previous.get("message", "")
     if not observed.responses:
-        return "False", "Unreachable", "the operator cannot reach any member"
+        return "False", Reason.UNREACHABLE, "the operator cannot reach any member"
     if damage := _damage_without_leader(observed, members):
-        return "False", "QuorumLost", damage
+        return "False", Reason.QUORUM_LOST, damage
     if len(members) < quorum(voters):
         message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
-        return "False", "QuorumLost", message
-    return "False", "NoLeader", "members respond, but none of them can reach a majority"
+        return "False", Reason.QUORUM_LOST, message
+    return "False", Reason.NO_LEADER, "members respond, but none of them can reach a majority"
 
 
 def _damage_without_leader(observed: Observed, members: set[int]) -> str:
@@ -320,7 +283,7 @@ def _ready(
     available: ConditionState,
 ) -> ConditionState:
     for blocker in blocked:
-        if blocker.reason != "NoLeader" or available[0] == "True":
+        if blocker.reason != Reason.NO_LEADER or available[0] == "True":
             return "False", blocker.reason, blocker.message
         # Available has the more specific reason for a missing leader.
         available = "False", available[1], f"{available[2]}; {blocker.message}"
@@ -328,25 +291,25 @@ def _ready(
     if available[0] != "True":
         return "False", available[1], available[2]
     if plan.actions:
-        return "False", "Reconciling", str(plan)
+        return "False", Reason.RECONCILING, str(plan)
     # Only current members count, because the pod of a removed member may be stuck terminating.
     members = observed.configuration.members if observed.configuration else ()
     pods = [pod for peer in members if (pod := observed.pod(peer.id)) is not None]
     unready = [pod.name for pod in pods if not pod.is_in_service]
     if unready:
-        return "False", "MembersNotReady", f"pods not ready: {', '.join(unready)}"
+        return "False", Reason.MEMBERS_NOT_READY, f"pods not ready: {', '.join(unready)}"
     if len(pods) < desired.spec.replicas:
-        return "False", "MembersNotReady", "a member pod is missing"
-    return "True", "AllMembersReady", ""
+        return "False", Reason.MEMBERS_NOT_READY, "a member pod is missing"
+    return "True", Reason.ALL_MEMBERS_READY, ""
 
 
 def _refusal_being_retried(observed: Observed, plan: Plan) -> tuple[Blocked, ...]:
     """Return the reported refusal, if any, of an object that the plan tries to create again."""
-    previous = find_condition(observed.status, "Ready", "False")
-    message = str(previous["message"]) if previous.get("reason") == "CreateRefused" else ""
+    previous = find_condition(observed.status, ConditionType.READY, "False")
+    message = str(previous["message"]) if previous.get("reason") == Reason.CREATE_REFUSED else ""
     manifests = [action.manifest for action in plan.actions if isinstance(action, Create)]
     is_retry = any(creation_failure(each, "") in message for each in manifests)
-    return (Blocked("CreateRefused", message),) if is_retry else ()
+    return (Blocked(Reason.CREATE_REFUSED, message),) if is_retry else ()
 
 
 def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
@@ -357,7 +320,7 @@ def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
     problems += [job.problem for job in observed.jobs if job.problem]
     if status == "True" or not problems:
         return ready
-    if reason in WAITING_REASONS:
+    if effect_of(reason).awaits_pod:
         worst = min(problems, key=lambda problem: problem.reason not in PERSISTENT_REASONS)
         return status, worst.reason, "; ".join(map(str, problems))
     unmentioned = [str(problem) for problem in problems if str(problem) not in message]
@@ -368,8 +331,8 @@ def _progressing(
     plan: Plan,
     blocked: Iterable[Blocked],
     observed: Observed,
-    operation: str | None,
-    routine: str | None,
+    operation: Reason | None,
+    routine: Reason | None,
 ) -> ConditionState:
     """Return the Progressing condition.
 
@@ -377,14 +340,15 @@ def _progressing(
     reason to report if nothing more specific applies, or None if the cluster is then idle.
     """
     waits = [
-        (PROGRESS_REASONS[blocker.reason], blocker.message)
+        (progress, blocker.message)
         for blocker in blocked
-        if blocker.reason in PROGRESS_REASONS
+        if (progress := effect_of(blocker.reason).progress)
     ]
+    is_replacing = Reason.REPLACING in (operation, plan.progress_reason)
+    scaling = Reason.REPLACING if is_replacing else Reason.SCALING
     for reason, message in waits:
         if reason not in STALLED_REASONS:
-            replacing = reason == "Scaling" and "Replacing" in (operation, plan.progress_reason)
-            return "True", "Replacing" if replacing else reason, message
+            return "True", scaling if reason == Reason.SCALING else reason, message
     actions = "; ".join(str(action) for action in plan.actions)
     if plan.actions and plan.progress_reason:  # one operation proceeds even if another is stalled
         is_step = plan.progress_reason in OPERATION_REASONS.values()
@@ -395,21 +359,27 @@ def _progressing(
     if pending is not None:
         nodes = observed.inventory.nodes
         node_count = f" ({len(nodes)} nodes)" if nodes is not None else ""
-        return "False", "Unschedulable", f"{pending.name}{node_count}: {pending.unschedulable}"
-    return ("True", routine, actions) if routine else ("False", "Idle", "")
+        return "False", Reason.UNSCHEDULABLE, f"{pending.name}{node_count}: {pending.unschedulable}"
+    return ("True", routine, actions) if routine else ("False", Reason.IDLE, "")
 
 
 def _degraded(desired: Desired, observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:
     for blocker in blocked:
-        if blocker.reason in DEGRADED_REASONS:
+        if effect_of(blocker.reason).degrades:
             return "True", blocker.reason, blocker.message
     if observed.configuration is None:
         formed = observed.status_identity is not None and observed.status_identity.bootstrapped
-        return ("Unknown" if formed else "False"), "NoLeader", "the Raft configuration is unknown"
+        return (
+            ("Unknown" if formed else "False"),
+            Reason.NO_LEADER,
+            "the Raft configuration is unknown",
+        )
     shortage = space_shortage(desired, observed)
     if shortage and members_refusing_snapshots(observed):  # waiting would not restore redundancy
         return "True", *shortage
-    otherwise = ("True", *shortage) if shortage else ("False", "FullRedundancy", "")
+    otherwise: ConditionState = (
+        ("True", *shortage) if shortage else ("False", Reason.FULL_REDUNDANCY, "")
+    )
     return _redundancy_shortfall(desired, observed) or otherwise
 
 
@@ -421,31 +391,35 @@ def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionStat
     learners_down = [peer.id for peer in config.learners if not is_reachable(observed, peer.id)]
     damaged = observed.members_without_state
     satisfied, topology_reason, topology_message = _topology_satisfied(observed)
-    required = {
-        "NodeShared": spec.scheduling.node_anti_affinity == "Required",
-        "ZoneHoldsMajority": spec.scheduling.zone_spread == "Required",
+    required: dict[AnyReason, bool] = {
+        Reason.NODE_SHARED: spec.scheduling.node_anti_affinity == "Required",
+        Reason.ZONE_HOLDS_MAJORITY: spec.scheduling.zone_spread == "Required",
     }
     checks = (
-        (voters_down, "MemberDown", f"the leader cannot reach members {voters_down}"),
-        (damaged, "StateMissing", f"members {damaged} are waiting for a new state from the leader"),
+        (voters_down, Reason.MEMBER_DOWN, f"the leader cannot reach members {voters_down}"),
+        (
+            damaged,
+            Reason.STATE_MISSING,
+            f"members {damaged} are waiting for a new state from the leader",
+        ),
         (
             len(config.voters) < spec.voters,
-            "VotersMissing",
+            Reason.VOTERS_MISSING,
             f"{len(config.voters)} of {spec.voters} voters have joined",
         ),
         (
             len(config.learners) < spec.read_replicas,
-            "ReadReplicasMissing",
+            Reason.READ_REPLICAS_MISSING,
             f"{len(config.learners)} of {spec.read_replicas} read replicas have joined",
         ),
         (
             len(config.learners) - len(learners_down) < spec.read_replicas,
-            "ReadReplicaDown",
+            Reason.READ_REPLICA_DOWN,
             f"the leader cannot reach read replicas {learners_down}",
         ),
         (
             satisfied == "False" and required.get(topology_reason),
-            "TopologyUnsatisfied",
+            Reason.TOPOLOGY_UNSATISFIED,
             topology_message,
         ),
     )
@@ -456,42 +430,50 @@ def _topology_satisfied(observed: Observed) -> ConditionState:
     """Report whether voters run on distinct nodes and, given several zones, none has a majority."""
     config, nodes = observed.configuration, observed.inventory.nodes
     if config is None or nodes is None:
-        return "Unknown", "TopologyUnknown", "the Raft configuration or the node list is unknown"
+        return (
+            "Unknown",
+            Reason.TOPOLOGY_UNKNOWN,
+            "the Raft configuration or the node list is unknown",
+        )
     zones = {node.name: node.zone for node in nodes}
     pods = [pod for peer in config.voters if (pod := observed.pod(peer.id)) and pod.node]
     shared = [node for node, count in Counter(pod.node for pod in pods).items() if count > 1]
     if shared:
-        return "False", "NodeShared", f"several voters run on {', '.join(sorted(shared))}"
+        return "False", Reason.NODE_SHARED, f"several voters run on {', '.join(sorted(shared))}"
     if len({zone for zone in zones.values() if zone}) > 1 and len(config.voters) > 1:
         for zone, count in Counter(zones.get(pod.node, "") for pod in pods).items():
             if zone and count >= quorum(len(config.voters)):
-                return "False", "ZoneHoldsMajority", f"a majority of the voters runs in zone {zone}"
-    return "True", "Spread", ""
+                return (
+                    "False",
+                    Reason.ZONE_HOLDS_MAJORITY,
+                    f"a majority of the voters runs in zone {zone}",
+                )
+    return "True", Reason.SPREAD, ""
 
 
 def _quorum_at_risk(observed: Observed) -> ConditionState:
     config = observed.configuration
     if config is None:
-        return "Unknown", "NoLeader", "the Raft configuration is unknown"
+        return "Unknown", Reason.NO_LEADER, "the Raft configuration is unknown"
     voters = len(config.voters)
     intact = {peer.id for peer in config.voters}.difference(observed.members_without_state)
     healthy = sum(is_reachable(observed, member_id) for member_id in intact)
     if healthy - 1 < quorum(voters):
-        return "True", "FaultToleranceZero", f"{healthy} of {voters} voters are healthy"
-    return "False", "SurvivesOneLoss", ""
+        return "True", Reason.FAULT_TOLERANCE_ZERO, f"{healthy} of {voters} voters are healthy"
+    return "False", Reason.SURVIVES_ONE_LOSS, ""
 
 
 def _tls_ready(observed: Observed, blocked: Iterable[Blocked], now: float) -> ConditionState:
     for blocker in blocked:
-        if blocker.reason in ("CASecretMissing", "ServerSecretUnusable"):
+        if blocker.reason in (Reason.CA_SECRET_MISSING, Reason.SERVER_SECRET_UNUSABLE):
             return "False", blocker.reason, blocker.message
     ca = observed.inventory.ca
     if ca is None:
-        return "False", "CANotReady", "the CA has not been created yet"
+        return "False", Reason.CA_NOT_READY, "the CA has not been created yet"
     if now >= ca.not_after:
         message = (
             f"the CA expired at {iso(ca.not_after)}; the operator replaces it unless the cluster "
             "is paused or hibernated, and clients must then load the new CA"
         )
-        return "False", "CAExpired", message
-    return "True", "Valid", ""
+        return "False", Reason.CA_EXPIRED, message
+    return "True", Reason.VALID, ""

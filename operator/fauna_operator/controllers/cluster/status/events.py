@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
-from fauna_operator.controllers.cluster.role import REPLAYING, STOP_REASONS, stored_role
+from fauna_operator.controllers.cluster.role import STOP_REASONS, stored_role
+from fauna_operator.controllers.cluster.volumes import FULL, NEARLY_FULL
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -22,29 +23,37 @@ from fauna_operator.model import (
 from fauna_operator.model.actions import Event
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.enums import (
+    ConditionType,
+    EventReason,
+    OperationType,
+    Reason,
+    RestorePhase,
+)
 from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.render.restores import is_automatic
 
-OUTAGE_REASONS = ("QuorumLost", "NoLeader", "Unreachable")
+OUTAGE_REASONS = (Reason.QUORUM_LOST, Reason.NO_LEADER, Reason.UNREACHABLE)
 MEMBERSHIP_REASONS = {
-    "add_learner": "MemberAdded",
-    "promote": "MemberPromoted",
-    "remove": "MemberRemoved",
-    "swap": "MemberReplaced",
+    "add_learner": EventReason.MEMBER_ADDED,
+    "promote": EventReason.MEMBER_PROMOTED,
+    "remove": EventReason.MEMBER_REMOVED,
+    "swap": EventReason.MEMBER_REPLACED,
 }
 CA_REASONS = {
-    "begin": "CARotationStarted",
-    "publish": "CAPublished",
-    "switch": "CASwitched",
-    "drop": "CADropped",
-    "finish": "CARotationFinished",
+    "begin": EventReason.CA_ROTATION_STARTED,
+    "publish": EventReason.CA_PUBLISHED,
+    "switch": EventReason.CA_SWITCHED,
+    "drop": EventReason.CA_DROPPED,
+    "finish": EventReason.CA_ROTATION_FINISHED,
 }
-RESTORE_REASONS = {
-    "Fencing": "RestoreStarted",
-    "Completed": "RestoreFinished",
-    "Failed": "RestoreFailed",
+RESTORE_REASONS = {  # for a requested restore, and for an automatic one
+    RestorePhase.FENCING: (EventReason.RESTORE_STARTED, EventReason.AUTO_RESTORE_STARTED),
+    RestorePhase.COMPLETED: (EventReason.RESTORE_FINISHED, EventReason.AUTO_RESTORE_FINISHED),
+    RestorePhase.FAILED: (EventReason.RESTORE_FAILED, EventReason.AUTO_RESTORE_FAILED),
 }
+VOLUME_REASONS = {NEARLY_FULL: EventReason.VOLUME_NEARLY_FULL, FULL: EventReason.VOLUME_FULL}
 
 
 def event_for_action(desired: Desired, action: Action) -> Event | None:
@@ -58,27 +67,27 @@ def event_for_action(desired: Desired, action: Action) -> Event | None:
             )
         case TransferLeadership():
             transfer = f"{desired.member(action.leader)} to {desired.member(action.to)}"
-            return Event("LeaderTransferred", f"from {transfer}: {action.why}")
+            return Event(EventReason.LEADER_TRANSFERRED, f"from {transfer}: {action.why}")
         case Annotate(notice=notice) | CreateRootSecret(notice=notice) if notice is not None:
             return notice
         case Delete(kind="PersistentVolumeClaim"):
-            return Event("VolumeDeleted", f"{action.name}: {action.why}")
+            return Event(EventReason.VOLUME_DELETED, f"{action.name}: {action.why}")
 
         case RecordTemplate(failed=True):
-            return Event("RolloutPaused", action.why, warning=True)
+            return Event(EventReason.ROLLOUT_PAUSED, action.why, warning=True)
     return None
 
 
 def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
     """Return the Event for a FaunaRestore that starts, completes or fails. Otherwise None."""
     status = action.status
-    reason = RESTORE_REASONS.get(status.phase)
-    if reason is None or status.phase == action.request.status.phase:
+    if status.phase not in RESTORE_REASONS or status.phase == action.request.status.phase:
         return None
+    reason, automatic_reason = RESTORE_REASONS[status.phase]
     message = f"{action.request.name}: {status.message}"
     if is_automatic(action.request.resource):  # even its success means that data may be lost
-        return Event(f"Auto{reason}", f"every volume was gone; {message}", warning=True)
-    return Event(reason, message, warning=reason != "RestoreFinished")
+        return Event(automatic_reason, f"every volume was gone; {message}", warning=True)
+    return Event(reason, message, warning=reason != EventReason.RESTORE_FINISHED)
 
 
 def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Event]:
@@ -96,55 +105,65 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
 
 
 def _bootstrap_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    previous, current = (find_condition(status, "Ready") for status in (before, after))
+    previous, current = (find_condition(status, ConditionType.READY) for status in (before, after))
     if current.get("reason") in OBSTACLE_REASONS and current["reason"] != previous.get("reason"):
-        yield Event(current["reason"], current["message"], warning=True)
+        yield Event(EventReason(current["reason"]), current["message"], warning=True)
     source = after.get("bootstrapSource")
     if source and "restored" in after and "restored" not in before:
         message = (
             f"restored the data of cluster {source['clusterID']} up to {source['time']}; "
             "any writes between that time and the creation of this cluster are lost"
         )
-        yield Event("ExistingBackupsRestored", message, warning=True)
+        yield Event(EventReason.EXISTING_BACKUPS_RESTORED, message, warning=True)
 
 
 def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    previous, current = find_condition(before, "Available"), find_condition(after, "Available")
+    previous, current = (
+        find_condition(before, ConditionType.AVAILABLE),
+        find_condition(after, ConditionType.AVAILABLE),
+    )
     lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
-    if lost and (has_quorum(before) or previous.get("reason") == "Resuming"):
+    if lost and (has_quorum(before) or previous.get("reason") == Reason.RESUMING):
         yield Event(
-            "QuorumLost", f"{current['reason']}: {current.get('message', '')}", warning=True
+            EventReason.QUORUM_LOST,
+            f"{current['reason']}: {current.get('message', '')}",
+            warning=True,
         )
     if has_quorum(after) and previous.get("reason") in OUTAGE_REASONS:
-        yield Event("QuorumRestored", str(current.get("message", "")))
-    if current.get("reason") == "DiskFull" != previous.get("reason"):
-        yield Event("WritesRefused", current["message"], warning=True)
-    if previous.get("reason") == "DiskFull" and current.get("status") == "True":
-        yield Event("WritesResumed", "a majority of the voters has disk space again")
+        yield Event(EventReason.QUORUM_RESTORED, str(current.get("message", "")))
+    if current.get("reason") == Reason.DISK_FULL != previous.get("reason"):
+        yield Event(EventReason.WRITES_REFUSED, current["message"], warning=True)
+    if previous.get("reason") == Reason.DISK_FULL and current.get("status") == "True":
+        yield Event(EventReason.WRITES_RESUMED, "a majority of the voters has disk space again")
 
 
 def _lifecycle_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    previous, current = (find_condition(status, "Hibernated") for status in (before, after))
-    if current.get("reason") == "Hibernated" != previous.get("reason"):
-        yield Event("Hibernated", current["message"])
-    if previous.get("reason") == "Resuming" and has_quorum(after):
-        yield Event("Resumed", "the cluster is available again after hibernation")
-    blocked = find_condition(after, "DrainBlocked")
-    if blocked and not find_condition(before, "DrainBlocked"):
-        yield Event("DrainBlocked", blocked["message"], warning=True)
+    previous, current = (
+        find_condition(status, ConditionType.HIBERNATED) for status in (before, after)
+    )
+    if current.get("reason") == Reason.HIBERNATED != previous.get("reason"):
+        yield Event(EventReason.HIBERNATED, current["message"])
+    if previous.get("reason") == Reason.RESUMING and has_quorum(after):
+        yield Event(EventReason.RESUMED, "the cluster is available again after hibernation")
+    blocked = find_condition(after, ConditionType.DRAIN_BLOCKED)
+    if blocked and not find_condition(before, ConditionType.DRAIN_BLOCKED):
+        yield Event(EventReason.DRAIN_BLOCKED, blocked["message"], warning=True)
 
 
 def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    previous, current = (find_condition(status, "RootSecretReady") for status in (before, after))
+    previous, current = (
+        find_condition(status, ConditionType.ROOT_SECRET_READY) for status in (before, after)
+    )
     reason = current.get("reason")
-    if reason in ("RootSecretMissing", "RootSecretInvalid") and reason != previous.get("reason"):
-        yield Event(reason, current["message"], warning=True)
+    is_unusable = reason in (Reason.ROOT_SECRET_MISSING, Reason.ROOT_SECRET_INVALID)
+    if is_unusable and reason != previous.get("reason"):
+        yield Event(EventReason(current["reason"]), current["message"], warning=True)
     old, new = ((s.get("rootSecret") or {}).get("loadedGeneration") for s in (before, after))
     if old and new and new != old:
         ends_at = after["rootSecret"].get("overlapEndsAt")
         effect = f"works until {ends_at}" if ends_at else "no longer works"
         yield Event(
-            "RootSecretRotating" if ends_at else "RootSecretRotated",
+            EventReason.ROOT_SECRET_ROTATING if ends_at else EventReason.ROOT_SECRET_ROTATED,
             f"all members have loaded generation {new}; the previous root secret {effect}",
         )
 
@@ -152,49 +171,64 @@ def _root_secret_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
 def _role_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     old, new = stored_role(before), stored_role(after)
     if (old.role, new.role) == (PRIMARY, STANDBY):
-        yield Event("Demoted", "the cluster is a standby and refuses writes")
+        yield Event(EventReason.DEMOTED, "the cluster is a standby and refuses writes")
     if (old.role, new.role) == (STANDBY, PRIMARY) and new.promotion is not None:
         last = new.promotion.last_transaction_time
-        yield Event("Promoted", f"the cluster accepts writes; its last transaction was at {last}")
+        yield Event(
+            EventReason.PROMOTED, f"the cluster accepts writes; its last transaction was at {last}"
+        )
     if new.standby and new.standby.demotion_token and old.standby != new.standby:
-        yield Event("DemotionArchived", f"the demotion token is {new.standby.demotion_token}")
-    previous, current = (find_condition(status, REPLAYING) for status in (before, after))
+        yield Event(
+            EventReason.DEMOTION_ARCHIVED, f"the demotion token is {new.standby.demotion_token}"
+        )
+    previous, current = (
+        find_condition(status, ConditionType.REPLAYING) for status in (before, after)
+    )
     if current.get("reason") in STOP_REASONS and current["reason"] != previous.get("reason"):
-        yield Event("ReplayStopped", f"{current['reason']}: {current['message']}", warning=True)
+        yield Event(
+            EventReason.REPLAY_STOPPED, f"{current['reason']}: {current['message']}", warning=True
+        )
 
 
 def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    previous, current = (find_condition(status, "VolumesReady") for status in (before, after))
+    previous, current = (
+        find_condition(status, ConditionType.VOLUMES_READY) for status in (before, after)
+    )
     states = {member["name"]: member.get("volumeState") for member in before.get("members") or ()}
     changed = {
         member.get("volumeState")
         for member in after.get("members") or ()
         if member.get("volumeState") != states.get(member["name"])
     }
-    for state in ("NearlyFull", "Full"):
+    for state, reason in VOLUME_REASONS.items():
         if state in changed:
-            yield Event(f"Volume{state}", current.get("message", ""), warning=True)
-    if current.get("reason") == "ResizeRefused" != previous.get("reason"):
-        yield Event("ResizeRefused", current["message"], warning=True)
+            yield Event(reason, current.get("message", ""), warning=True)
+    if current.get("reason") == Reason.RESIZE_REFUSED != previous.get("reason"):
+        yield Event(EventReason.RESIZE_REFUSED, current["message"], warning=True)
     old_size, size = before.get("volumeSize", ""), after.get("volumeSize", "")
     if old_size and quantity(size) > quantity(old_size):
-        yield Event("VolumeExpansionRequested", f"expanding the PVCs from {old_size} to {size}")
+        yield Event(
+            EventReason.VOLUME_EXPANSION_REQUESTED, f"expanding the PVCs from {old_size} to {size}"
+        )
 
 
 def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     previous, current = before.get("operation") or {}, after.get("operation") or {}
-    was_rolling, is_rolling = previous.get("type") == "Rollout", current.get("type") == "Rollout"
+    was_rolling = previous.get("type") == OperationType.ROLLOUT
+    is_rolling = current.get("type") == OperationType.ROLLOUT
     if is_rolling and not was_rolling and not current.get("blockedBy"):
-        yield Event("RolloutStarted", "updating the members to a new pod template, one at a time")
+        yield Event(
+            EventReason.ROLLOUT_STARTED, "updating the members to a new pod template, one at a time"
+        )
     blocked = str(current.get("blockedBy", "")).partition(":")[0]
     # A new member that cannot be scheduled runs no template, so it does not delay the rollout's
     # end.
-    only_unschedulable = blocked == "Unschedulable" and not is_rolling
+    only_unschedulable = blocked == Reason.UNSCHEDULABLE and not is_rolling
     if was_rolling and (not current or only_unschedulable) and not previous.get("blockedBy"):
-        yield Event("RolloutFinished", "all members run the current pod template")
+        yield Event(EventReason.ROLLOUT_FINISHED, "all members run the current pod template")
     if blocked and blocked != str(previous.get("blockedBy", "")).partition(":")[0]:
         yield Event(
-            "StepBlocked",
+            EventReason.STEP_BLOCKED,
             f"{current['type']} {current['step']}: {current['blockedBy']}",
             warning=True,
         )
@@ -205,10 +239,10 @@ def _member_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Itera
     for member in after.get("members") or ():
         state = member.get("state")
         if state in PERSISTENT_REASONS and state != states.get(member["name"]):
-            yield Event("MemberCannotStart", member["problem"], warning=True)
+            yield Event(EventReason.MEMBER_CANNOT_START, member["problem"], warning=True)
         if state == "Quarantined" and states.get(member["name"]) != "Quarantined":
             message = (
                 f"{member['name']} exits at every start, because its data directory is damaged or "
                 "is not the one that it joined with; see kubectl logs --previous for the cause"
             )
-            yield Event("MemberQuarantined", message, warning=True)
+            yield Event(EventReason.MEMBER_QUARANTINED, message, warning=True)

@@ -7,6 +7,7 @@ The field is only informational: no rule reads it.
 
 from typing import Any
 
+from fauna_operator.controllers.cluster.status.effects import effect_of
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -22,43 +23,19 @@ from fauna_operator.model import (
     TransferLeadership,
 )
 from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import OperationStep, OperationType, Reason
 
 Operation = dict[str, Any]
 
-WHOLE_CLUSTER_TYPES = ("Hibernate", "Rollout")  # one operation, whichever member it has reached
+# Each of these is one operation, whichever member it has reached.
+WHOLE_CLUSTER_TYPES = (OperationType.HIBERNATE, OperationType.ROLLOUT)
+REMOVAL_STEPS = (OperationStep.DRAIN, OperationStep.REMOVE, OperationStep.TRANSFER)
 MEMBERSHIP_STEPS = {
-    "add_learner": "AddLearner",
-    "promote": "Promote",
-    "remove": "Remove",
-    "swap": "Swap",
+    "add_learner": OperationStep.ADD_LEARNER,
+    "promote": OperationStep.PROMOTE,
+    "remove": OperationStep.REMOVE,
+    "swap": OperationStep.SWAP,
 }
-# Blocking reasons that identify both the type and the step of the operation.
-BLOCKED_OPERATIONS = {
-    "Bootstrapping": ("Bootstrap", "FirstMember"),
-    "Draining": ("RemoveMember", "Drain"),
-    "Hibernating": ("Hibernate", "StopPod"),
-    "RemoveBlocked": ("RemoveMember", "Remove"),
-    "ReplaceBlocked": ("ReplaceMember", "AddLearner"),
-    "RolloutStuck": ("Rollout", "Stuck"),
-    "WaitingForMember": ("Rollout", "WaitForReady"),
-}
-# Blocking reasons that identify only the step. The type is that of the previous operation.
-BLOCKED_STEPS = {
-    "CatchingUp": "CatchUp",
-    "ChangePending": "Commit",
-    "Retiring": "StopPod",
-    "Unschedulable": "CatchUp",
-}
-# Normal waits that need no intervention, and so are not reported in `blockedBy`.
-TRANSIENT_REASONS = (
-    "Bootstrapping",
-    "CatchingUp",
-    "ChangePending",
-    "Draining",
-    "Hibernating",
-    "Retiring",
-    "WaitingForMember",
-)
 
 
 def current_operation(desired: Desired, observed: Observed, plan: Plan, now: float) -> Operation:
@@ -70,10 +47,10 @@ def current_operation(desired: Desired, observed: Observed, plan: Plan, now: flo
     previous: Operation = observed.status.get("operation") or {}
     current = _from_actions(desired, plan) or _from_blockers(previous, plan)
     if current is None:
-        busy = plan.actions or any(b.final and b.reason != "Hibernated" for b in plan.blocked)
+        busy = plan.actions or any(b.final and b.reason != Reason.HIBERNATED for b in plan.blocked)
         return previous if busy else {}
-    if previous.get("type") == "ReplaceMember" and plan.rule == "retire_members":
-        current["type"] = "ReplaceMember"  # retiring the old member is its last step
+    if previous.get("type") == OperationType.REPLACE_MEMBER and plan.rule == "retire_members":
+        current["type"] = OperationType.REPLACE_MEMBER  # retiring the old member is its last step
     identifying_keys = ("type",) if current["type"] in WHOLE_CLUSTER_TYPES else ("type", "member")
     if all(previous.get(key) == current.get(key) for key in identifying_keys):
         current["startedAt"] = previous.get("startedAt", iso(now))
@@ -87,51 +64,52 @@ def _from_actions(desired: Desired, plan: Plan) -> Operation | None:
     step, member = _step(desired, plan.actions[-1])  # earlier actions only prepare for the last
     if not step:
         return None
-    if operation_type == "AddMember" and step in ("Drain", "Remove", "Transfer"):
-        operation_type = "RemoveMember"
+    if operation_type == OperationType.ADD_MEMBER and step in REMOVAL_STEPS:
+        operation_type = OperationType.REMOVE_MEMBER
     return {"type": operation_type, "step": step, **({"member": member} if member else {})}
 
 
-def _step(desired: Desired, action: Action) -> tuple[str, str]:
-    """Return the step and the member name for an action; "" if it is not reported as a step."""
-    step = "", ""
+def _step(desired: Desired, action: Action) -> tuple[OperationStep | None, str]:
+    """Return the step and the member name for an action. The step is None if it is not reported."""
+    step: tuple[OperationStep | None, str] = None, ""
     match action:
         case InitializeCluster():
-            step = "Initialize", ""
+            step = OperationStep.INITIALIZE, ""
         case EnableWrites():
-            step = "EnableWrites", ""
+            step = OperationStep.ENABLE_WRITES, ""
         case ChangeMembership():
             step = MEMBERSHIP_STEPS[action.op], desired.member(action.member_id)
         case DrainMember():
-            step = "Drain", desired.member(action.member_id)
+            step = OperationStep.DRAIN, desired.member(action.member_id)
         case TransferLeadership():
-            step = "Transfer", desired.member(action.leader)
+            step = OperationStep.TRANSFER, desired.member(action.leader)
         case PersistIdentity():
-            step = "AllocateMemberID", desired.member(action.identity.next_member_id - 1)
+            step = (
+                OperationStep.ALLOCATE_MEMBER_ID,
+                desired.member(action.identity.next_member_id - 1),
+            )
         case Delete(kind="Pod"):
-            step = "StopPod", action.name
+            step = OperationStep.STOP_POD, action.name
         case Annotate():
-            step = "QuarantineVolume", action.name.removeprefix("data-")
+            step = OperationStep.QUARANTINE_VOLUME, action.name.removeprefix("data-")
     return step
 
 
 def _from_blockers(previous: Operation, plan: Plan) -> Operation | None:
     for blocker in reversed(plan.blocked):  # a final blocker is always last, and takes precedence
-        if blocker.reason in BLOCKED_OPERATIONS:
-            operation_type, step = BLOCKED_OPERATIONS[blocker.reason]
-        elif blocker.reason in BLOCKED_STEPS:
-            operation_type, step = previous.get("type", "AddMember"), BLOCKED_STEPS[blocker.reason]
-            if operation_type == "Rollout" and not blocker.final:
-                # The rollout has finished; only a new member is still pending.
-                operation_type, previous = "AddMember", {}
-        else:
+        effect = effect_of(blocker.reason)
+        if effect.step is None:
             continue
-        if blocker.final and plan.operation_type == "ReplaceMember":
+        operation_type = effect.operation or previous.get("type", OperationType.ADD_MEMBER)
+        if not effect.operation and operation_type == OperationType.ROLLOUT and not blocker.final:
+            # The rollout has finished; only a new member is still pending.
+            operation_type, previous = OperationType.ADD_MEMBER, {}
+        if blocker.final and plan.operation_type == OperationType.REPLACE_MEMBER:
             operation_type = plan.operation_type
-        operation = {"type": operation_type, "step": step}
+        operation = {"type": operation_type, "step": effect.step}
         if previous.get("member"):
             operation["member"] = previous["member"]
-        if blocker.reason not in TRANSIENT_REASONS:
+        if not effect.is_transient:
             operation["blockedBy"] = f"{blocker.reason}: {blocker.message}"[:500]
         return operation
     return None

@@ -10,25 +10,34 @@ from fauna_operator.controllers.cluster.plan.root_secret import source_problem
 from fauna_operator.model import Desired, Observed
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import Reason
 
 
 def root_secret_ready(desired: Desired, observed: Observed) -> ConditionState:
     """Report whether every member accepts the secret that the spec selects."""
     state = observed.inventory.root_secret
     if not state.exists and not desired.spec.auth.root_secret.name:
-        return "False", "Pending", f"Secret {desired.root_secret} has not been generated yet"
+        return "False", Reason.PENDING, f"Secret {desired.root_secret} has not been generated yet"
     if problem := source_problem(desired, observed):
         return "False", problem.reason, problem.message
     stored = state.stored
     if stored is None or stored.secrets[0] != state.requested:
-        return "False", "Pending", f"the value of Secret {desired.root_secret} is not in force yet"
+        return (
+            "False",
+            Reason.PENDING,
+            f"the value of Secret {desired.root_secret} is not in force yet",
+        )
     if waiting := ", ".join(map(desired.member, unconfirmed_members(observed))):
         message = f"waiting for {waiting} to load generation {stored.generation}"
-        return "False", "Rotating", f"{message}; until then, a previous root secret may work there"
+        return (
+            "False",
+            Reason.ROTATING,
+            f"{message}; until then, a previous root secret may work there",
+        )
     if ends_at := stored.overlap_ends_at:
         message = f"members also accept a previous root secret until {iso(ends_at)}"
-        return "True", "Overlap", message
-    return "True", "Current", "members accept only the current root secret"
+        return "True", Reason.OVERLAP, message
+    return "True", Reason.CURRENT, "members accept only the current root secret"
 
 
 def root_secret_fields(observed: Observed) -> dict[str, Any]:

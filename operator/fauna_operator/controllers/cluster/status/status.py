@@ -22,19 +22,17 @@ from fauna_operator.controllers.cluster.status.operation import current_operatio
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
-from fauna_operator.model.conditions import conditions, readiness
+from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.enums import ARCHIVE_CONDITIONS, ClusterPhase, ConditionType, Reason
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.names import CLUSTER, COMPONENT
 from fauna_operator.render import template_hash
 
 Status = dict[str, Any]
 
-# Conditions that the archive controller writes. They are copied unchanged.
-FOREIGN_CONDITIONS = frozenset({"BackupHealthy", "ArchiveHealthy", "Recoverable"})
 BEHIND_STATES = {"catching_up": "CatchingUp", "disk_stalled": "DiskStalled", "no_state": "NoState"}
-UNOBSERVED = "Unobserved"
 WATERMARK_INTERVAL_S = 60.0  # limits status writes, since watermarks advance with every request
 WATERMARK_INTERVAL_LEADERLESS_S = 5.0
 
@@ -76,7 +74,7 @@ def status(
         "quarantinedVolumes": _quarantined_volumes(observed),
         "conditions": [
             *conditions(states, previous, desired.generation, now),
-            *(dict(entry) for entry in previous if entry.get("type") in FOREIGN_CONDITIONS),
+            *(dict(entry) for entry in previous if entry.get("type") in ARCHIVE_CONDITIONS),
         ],
     }
 
@@ -86,14 +84,18 @@ def unobserved_status(previous: Status, generation: int, error: Blocked, now: fl
 
     The fields other than the phase and the readiness conditions keep their last known values.
     """
-    unknown = "Unknown", UNOBSERVED, f"the operator cannot observe the cluster: {error.message}"
-    states = {"Available": unknown, **readiness(unknown, stalled=False)}
+    unknown: ConditionState = (
+        "Unknown",
+        Reason.UNOBSERVED,
+        f"the operator cannot observe the cluster: {error.message}",
+    )
+    states = {ConditionType.AVAILABLE: unknown, **readiness(unknown, stalled=False)}
     entries = previous.get("conditions", ())
-    kept = [entry for entry in entries if entry["type"] not in (*states, "Stalled")]
+    kept = [entry for entry in entries if entry["type"] not in (*states, ConditionType.STALLED)]
     return {
         **previous,
         "observedGeneration": generation,
-        "phase": UNOBSERVED,
+        "phase": ClusterPhase.UNOBSERVED,
         "conditions": [*conditions(states, entries, generation, now), *kept],
     }
 

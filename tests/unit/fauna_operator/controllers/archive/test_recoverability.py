@@ -8,10 +8,11 @@ import pytest
 
 from fauna_operator.controllers.archive.base_backups import BACKOFF_S_MAX, HISTORY_MAX
 from fauna_operator.controllers.archive.model import CHECK_AGE_S_MAX, RANGES_MAX
-from fauna_operator.controllers.archive.status import CHECK_FIELDS, CONDITIONS
+from fauna_operator.controllers.archive.status import CHECK_FIELDS
 from fauna_operator.errors import Unreachable
 from fauna_operator.model import names
 from fauna_operator.model.dates import epoch, iso
+from fauna_operator.model.enums import ARCHIVE_CONDITIONS
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from support.k8s.fake_archiver import POD, ArchivedCluster
 from support.k8s.fake_jobs import CLUSTER, CLUSTER_ID, LABELS, NAMESPACE, STORAGE, backup
@@ -46,12 +47,12 @@ def healthy() -> ArchivedCluster:
     add_backup(cluster, "first", -3600)
     cluster.recovery = {"reason": "", "windows": windows((-3600, -1800), (-600.25, 0))}
     cluster.reconcile()
-    assert list(CONDITIONS) == true_conditions(cluster)
+    assert list(ARCHIVE_CONDITIONS) == true_conditions(cluster)
     return cluster
 
 
 def true_conditions(cluster: ArchivedCluster) -> list[str]:
-    return [kind for kind in CONDITIONS if cluster.condition(kind).get("status") == "True"]
+    return [kind for kind in ARCHIVE_CONDITIONS if cluster.condition(kind).get("status") == "True"]
 
 
 def named(cluster: ArchivedCluster, kind: str) -> list[str]:
@@ -93,7 +94,7 @@ def test_conditions_give_the_cause(reason: str, still_true: list[str]) -> None:
     cluster.reconcile()
 
     assert still_true == true_conditions(cluster)
-    for kind in set(CONDITIONS) - set(still_true):
+    for kind in set(ARCHIVE_CONDITIONS) - set(still_true):
         assert reason == cluster.condition(kind)["reason"]
         assert "the cause" in cluster.condition(kind)["message"]
     assert "lastRecoverableTime" not in cluster.status["backup"]

@@ -11,6 +11,7 @@ cannot prolong an outage. The backup's snapshot is normally taken well within th
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.role import due_backup
 from fauna_operator.model import Create
+from fauna_operator.model.enums import Reason
 from fauna_operator.render.restores import base_backup, base_backup_name
 
 HOLD_S_MAX = 60.0
@@ -34,7 +35,9 @@ def take_base_backup(view: View) -> Outcome:
         return NOTHING
     has_all_voters = len(view.configuration.voters) >= view.desired.spec.voters
     if has_all_voters and view.now - backup.created < HOLD_S_MAX:
-        return Outcome.stop("Recovering", f"waiting for FaunaBackup {name} before enabling writes")
+        return Outcome.stop(
+            Reason.RECOVERING, f"waiting for FaunaBackup {name} before enabling writes"
+        )
     return NOTHING
 
 

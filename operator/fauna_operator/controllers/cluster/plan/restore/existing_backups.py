@@ -16,6 +16,7 @@ from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import Create, Delete, Job, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.identity import BootstrapSource
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.ownership import conflict_message
@@ -29,9 +30,15 @@ OTHER_CHOICES = (
 )
 # The reason and the advice for each state that `faunadb find-cluster` can report.
 OBSTACLES = {
-    "found": ("ExistingBackups", f"To restore its latest point, set {FIELD} to Restore"),
-    "archiving": ("SourceStillArchiving", "The restore starts when that cluster has stopped"),
-    "failed": ("BackupCheckFailed", "Correct the cause, and the check is repeated automatically"),
+    "found": (Reason.EXISTING_BACKUPS, f"To restore its latest point, set {FIELD} to Restore"),
+    "archiving": (
+        Reason.SOURCE_STILL_ARCHIVING,
+        "The restore starts when that cluster has stopped",
+    ),
+    "failed": (
+        Reason.BACKUP_CHECK_FAILED,
+        "Correct the cause, and the check is repeated automatically",
+    ),
 }
 OBSTACLE_REASONS = tuple(reason for reason, _ in OBSTACLES.values())
 
@@ -48,12 +55,12 @@ def initial_data(view: View) -> BootstrapSource | Outcome | None:
         return None
     forbidden = view.policy.restrictions.spec_error(desired.spec, bootstrapped=False)
     if error := forbidden or template_error(desired.spec, "restore"):
-        return Outcome.stop("NotAllowed" if forbidden else "InvalidPodTemplate", error)
+        return Outcome.stop(Reason.NOT_ALLOWED if forbidden else Reason.INVALID_POD_TEMPLATE, error)
     if job is None:
         created = Create(backup_check_job(desired, _retry_s(view)))
         return Outcome((created,), _checking(view, name).blocked)
     if not job.pvc_uid:
-        return Outcome.stop("NameConflict", conflict_message("Job", name, desired.name))
+        return Outcome.stop(Reason.NAME_CONFLICT, conflict_message("Job", name, desired.name))
     return _checking(view, name) if job.state == "Running" else _result(view, job)
 
 
@@ -73,16 +80,16 @@ def _result(view: View, job: Job) -> BootstrapSource | Outcome | None:
 
 def _checking(view: View, job_name: str) -> Outcome:
     """Report a check in progress. A repeated check leaves the last result in the status."""
-    ready = find_condition(view.observed.status, "Ready")
+    ready = find_condition(view.observed.status, ConditionType.READY)
     is_current = ready.get("observedGeneration") == view.desired.generation
     if is_current and ready.get("reason") in OBSTACLE_REASONS:
-        return Outcome.stop(ready["reason"], ready["message"])
+        return Outcome.stop(Reason(ready["reason"]), ready["message"])
     message = f"Job {job_name} is looking for backups of an earlier cluster with this name"
-    return Outcome.stop("CheckingBackups", message)
+    return Outcome.stop(Reason.CHECKING_BACKUPS, message)
 
 
 def _retry_s(view: View) -> int:
-    since = find_condition(view.observed.status, "Ready").get("lastTransitionTime")
+    since = find_condition(view.observed.status, ConditionType.READY).get("lastTransitionTime")
     waited_s = view.now - epoch(since) if since else 0.0
     return min(max(RETRY_S_MIN, int(waited_s / 10)), RETRY_S_MAX)
 

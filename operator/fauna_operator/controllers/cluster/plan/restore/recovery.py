@@ -32,18 +32,12 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
 from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import Reason, RestorePhase
 from fauna_operator.model.identity import RestoreOrigin
 from fauna_operator.model.names import RESTORE
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.model.restores import (
-    ACCEPTED,
     CLUSTER_OWNED_PHASES,
-    COMPLETED,
-    FAILED,
-    FENCING,
-    RESTORING,
-    SCALING_UP,
-    STARTING,
     ExternalBackup,
     RestoreRequest,
 )
@@ -101,7 +95,7 @@ def _accepted_requests(view: View) -> list[RestoreRequest]:
 
 
 def _queue_order(request: RestoreRequest) -> tuple[bool, str, str]:
-    return request.status.phase == ACCEPTED, request.created, request.name
+    return request.status.phase == RestorePhase.ACCEPTED, request.created, request.name
 
 
 def _prepare(view: View, request: RestoreRequest) -> Outcome:
@@ -138,13 +132,13 @@ def _precondition_error(view: View, request: RestoreRequest) -> str:
 def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     """Fence all members, restore the backup to a new volume, then commit the new incarnation."""
     status, identity = request.status, view.identity
-    if status.phase == ACCEPTED and (why := _why_obsolete(view, request)):
+    if status.phase == RestorePhase.ACCEPTED and (why := _why_obsolete(view, request)):
         return fail_restore(view, request, f"cancelled: {why}")
-    if status.phase == ACCEPTED:
+    if status.phase == RestorePhase.ACCEPTED:
         return report(
             view,
             request,
-            phase=FENCING,
+            phase=RestorePhase.FENCING,
             message="stopping the members",
             old_cluster_id=identity.cluster_id,
             new_cluster_id=identity.cluster_id,
@@ -154,11 +148,11 @@ def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     fenced = fence(view, request)
     if fenced != NOTHING:
         return fenced
-    if status.phase == FENCING:
+    if status.phase == RestorePhase.FENCING:
         return report(
             view,
             request,
-            phase=RESTORING,
+            phase=RestorePhase.RESTORING,
             message="restoring the backup to a new volume",
             member=identity.next_member_id,
             survivor=view.desired.member(identity.next_member_id),
@@ -207,7 +201,7 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     job, action = _ensure_job(view, job_spec)
     if action is not None:
         why = view.observed.rejections.get(job_spec.name)
-        return wait_for(view, request, why, "CreateRefused") if why else Outcome((action,))
+        return wait_for(view, request, why, Reason.CREATE_REFUSED) if why else Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
         return fail_restore(view, request, why)
@@ -305,7 +299,9 @@ def _start_incarnation(
         return Outcome(deletions)
     unfenced = [pod.name for pod in old if not view.node_is_gone(pod)]
     if unfenced:
-        return Outcome.stop("Recovering", f"waiting for {', '.join(unfenced)} ({why}) to terminate")
+        return Outcome.stop(
+            Reason.RECOVERING, f"waiting for {', '.join(unfenced)} ({why}) to terminate"
+        )
     quarantines = tuple(
         quarantine(pvc, why)
         for pvc in inventory.pvcs
@@ -315,18 +311,20 @@ def _start_incarnation(
         return Outcome(quarantines)
     if request is not None and request.uid == restore_origin.uid:
         message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
-        return report(view, request, phase=STARTING, **_with_pod_problems(view, message))
+        return report(
+            view, request, phase=RestorePhase.STARTING, **_with_pod_problems(view, message)
+        )
     return NOTHING
 
 
-def _with_pod_problems(view: View, message: str) -> dict[str, str]:
+def _with_pod_problems(view: View, message: str) -> dict[str, str | None]:
     """Return a FaunaRestore's `message` and `cause`, which name the members that cannot start."""
     pods, rejections = view.observed.inventory.pods, view.observed.rejections
     reasons = {str(pod.problem): pod.problem.reason for pod in pods if pod.problem}
-    reasons |= dict.fromkeys(rejections.values(), "CreateRefused")
+    reasons |= dict.fromkeys(rejections.values(), Reason.CREATE_REFUSED)
     return {
         "message": "; ".join([message, *sorted(reasons)]),
-        "cause": min(PERSISTENT_REASONS.intersection(reasons.values()), default=""),
+        "cause": min(PERSISTENT_REASONS.intersection(reasons.values()), default=None),
     }
 
 
@@ -336,7 +334,7 @@ def complete_restore(view: View) -> Outcome:
     if restore_origin is None:
         return NOTHING
     if view.configuration.id.incarnation != view.identity.incarnation:
-        return Outcome.stop("Recovering", "waiting for a leader of the new incarnation")
+        return Outcome.stop(Reason.RECOVERING, "waiting for a leader of the new incarnation")
     pvc = view.observed.pvc(restore_origin.member)
     if pvc is not None and pvc.restore:
         annotations: dict[str, str | None] = {RESTORE: None}
@@ -366,14 +364,18 @@ def _report_scale_up(
     voters = len(leader.configuration.voters) if leader and leader.configuration else 0
     if leader is not None and leader.open and voters == desired_voters:
         message = f"all {voters} voters have joined{_loss_report(request)}"
-        return report(view, request, phase=COMPLETED, message=message)
+        return report(view, request, phase=RestorePhase.COMPLETED, message=message)
     message = f"{voters} of {desired_voters} voters have joined"
-    if next_request is not None and leader is None and request.status.phase == SCALING_UP:
+    if (
+        next_request is not None
+        and leader is None
+        and request.status.phase == RestorePhase.SCALING_UP
+    ):
         message = (
             f"{message}; quorum was lost again, and FaunaRestore {next_request.name} takes over"
         )
-        return report(view, request, phase=FAILED, message=message)
-    return report(view, request, phase=SCALING_UP, **_with_pod_problems(view, message))
+        return report(view, request, phase=RestorePhase.FAILED, message=message)
+    return report(view, request, phase=RestorePhase.SCALING_UP, **_with_pod_problems(view, message))
 
 
 def _loss_report(request: RestoreRequest) -> str:
@@ -413,7 +415,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
     is_restored = spec.bootstrap.restore.requested
     if identity.bootstrap_source and not (identity.bootstrapped or is_restored):
         why = "spec.backup.storage was removed before the restore finished; set it again"
-        return Outcome.stop("RestoreFailed", why)
+        return Outcome.stop(Reason.RESTORE_FAILED, why)
     pvc = view.observed.pvc(identity.bootstrap_member_id)
     if identity.bootstrapped or pvc is None or not (is_restored or spec.standby_source):
         return NOTHING
@@ -434,11 +436,11 @@ def _run_bootstrap_job(view: View, pvc: Pvc) -> Outcome:
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
         if job_spec.standby:
-            return Outcome.stop("SeedFailed", f"{why}. The Job is repeated until it succeeds")
+            return Outcome.stop(Reason.SEED_FAILED, f"{why}. The Job is repeated until it succeeds")
         advice = BOOTSTRAP_ADVICE if identity.bootstrap_source else ""
-        return Outcome.stop("RestoreFailed", why + advice)
+        return Outcome.stop(Reason.RESTORE_FAILED, why + advice)
     if job.state != "Complete":
-        return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
+        return Outcome.stop(Reason.RESTORING, job.progress(f"restoring the backup to {pvc.name}"))
     identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
     return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))
 

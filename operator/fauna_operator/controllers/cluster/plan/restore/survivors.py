@@ -25,7 +25,8 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
 from fauna_operator.model import Action, Create, MemberResponse, Pod
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest
+from fauna_operator.model.enums import Reason, RestorePhase
+from fauna_operator.model.restores import DataLoss, RestoreRequest
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
@@ -65,7 +66,7 @@ def select_and_fence(view: View, request: RestoreRequest) -> Outcome:
             return (
                 outcome
                 if outcome.actions or _has_selection(request)
-                else Outcome.note("Waiting", why)
+                else Outcome.note(Reason.WAITING, why)
             )
         case Choice(response):
             return _fence_others(view, request, response)
@@ -85,12 +86,12 @@ def _restart_survivor(view: View, member_id: int) -> Action | None:
 
 
 def _has_selection(request: RestoreRequest) -> bool:
-    return request.status.phase == FENCING
+    return request.status.phase == RestorePhase.FENCING
 
 
 def _fence_others(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
     member_id, status = response.member_id, request.status
-    selection = (FENCING, member_id, response.last)
+    selection = (RestorePhase.FENCING, member_id, response.last)
     if (status.phase, status.member, status.restored_index) != selection:
         return _record_selection(view, request, response)
     return fence(view, request, except_member=member_id)
@@ -114,8 +115,10 @@ def _record_selection(view: View, request: RestoreRequest, response: MemberRespo
     if request.spec.dry_run:
         source = f"member {response.member_id} at log index {response.last}"
         message = "; ".join((f"would recover from {source}", f"{loss} would be lost", *warnings))
-        return report(view, request, phase="Completed", message=message, **fields)
-    return report(view, request, phase=FENCING, message="stopping the other members", **fields)
+        return report(view, request, phase=RestorePhase.COMPLETED, message=message, **fields)
+    return report(
+        view, request, phase=RestorePhase.FENCING, message="stopping the other members", **fields
+    )
 
 
 def _newer_logs(view: View, survivor: MemberResponse) -> tuple[str, ...]:

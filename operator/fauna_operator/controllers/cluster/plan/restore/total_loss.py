@@ -15,6 +15,7 @@ from fauna_operator.controllers.cluster.plan.standby import is_copy_of_source
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Create, Delete, Pvc, RestoreRequest
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.enums import Reason
 from fauna_operator.model.restores import TERMINAL_PHASES
 from fauna_operator.render.restores import auto_restore
 
@@ -29,12 +30,16 @@ def restore_after_total_loss(view: View) -> Outcome:
     if not _members_are_gone(view):
         return NOTHING
     if why := _remaining_copy(view):
-        return Outcome.stop("AutoRestoreBlocked", f"every member's volume is gone, but {why}")
+        return Outcome.stop(
+            Reason.AUTO_RESTORE_BLOCKED, f"every member's volume is gone, but {why}"
+        )
     request = view.observed.auto_restore
     if request is not None:
         return _follow(view, request)
     if view.observed.leaderless_s < LEADERLESS_S_MIN:
-        return Outcome.stop("Recovering", "every member's volume is gone; a restore will start")
+        return Outcome.stop(
+            Reason.RECOVERING, "every member's volume is gone; a restore will start"
+        )
     manifest = auto_restore(view.desired, view.identity, as_standby=is_copy_of_source(view))
     return Outcome((Create(manifest),))
 
@@ -43,7 +48,7 @@ def _follow(view: View, request: RestoreRequest) -> Outcome:
     """Report on the restore until the cluster controller takes it over, and retry a failure."""
     status = request.status
     if status.phase not in TERMINAL_PHASES:
-        return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {status.message}")
+        return Outcome.stop(Reason.RECOVERING, f"FaunaRestore {request.name}: {status.message}")
     abandoned = [
         pvc.name
         for pvc in view.observed.inventory.pvcs
@@ -51,14 +56,14 @@ def _follow(view: View, request: RestoreRequest) -> Outcome:
     ]
     if len(abandoned) >= ATTEMPTS_MAX:
         return Outcome.stop(
-            "AutoRestoreBlocked",
+            Reason.AUTO_RESTORE_BLOCKED,
             f"every member's volume is gone, and {len(abandoned)} restores have failed; restore"
             f" manually, or correct the cause and delete the PVCs {', '.join(abandoned)} to try"
             f" again; FaunaRestore {request.name}: {status.message}",
         )
     if view.now - epoch(status.completed_at) < RETRY_S:
         return Outcome.stop(
-            "AutoRestoreBlocked",
+            Reason.AUTO_RESTORE_BLOCKED,
             f"every member's volume is gone, and FaunaRestore {request.name} will be retried after"
             f" {RETRY_S:.0f} s because it failed: {status.message}",
         )

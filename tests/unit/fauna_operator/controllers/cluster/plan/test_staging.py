@@ -72,7 +72,7 @@ def test_decision(name: str) -> None:
     staging = decide(Situation("new", **(ROOM | facts)), 0.0)
 
     state = staging.upgrade.state if staging.upgrade else ""
-    assert expected == [staging.reason, state, "old" if staging.keeps_template else "new"]
+    assert expected == [staging.reason or "", state, "old" if staging.keeps_template else "new"]
 
 
 @pytest.mark.parametrize(

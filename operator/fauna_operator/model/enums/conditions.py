@@ -1,0 +1,315 @@
+"""The types and the reasons of status conditions.
+
+`Reason` holds the reasons that the operator decides on. Those that Kubernetes, the archiver and the
+replayer report have an enum each, and `ExternalReason` marks a value that no enum has to contain.
+"""
+
+from enum import StrEnum
+from typing import TYPE_CHECKING, Literal, NewType
+
+from fauna_operator.model.enums.phases import BackupPhase, RestorePhase
+
+ConditionStatus = Literal["True", "False", "Unknown"]
+
+
+class ConditionType(StrEnum):
+    """The type of a condition. True is the healthy status, except for `NEGATIVE_CONDITIONS`."""
+
+    # Every kind. The last two are present only while they are true.
+    READY = "Ready"
+    RECONCILING = "Reconciling"  # not ready, and the operator is working or waiting
+    STALLED = "Stalled"  # not ready, and intervention is needed
+
+    # FaunaCluster, written by the cluster controller
+    AVAILABLE = "Available"
+    PROGRESSING = "Progressing"
+    DEGRADED = "Degraded"
+    QUORUM_AT_RISK = "QuorumAtRisk"
+    TOPOLOGY_SATISFIED = "TopologySatisfied"
+    TLS_READY = "TLSReady"
+    ROOT_SECRET_READY = "RootSecretReady"
+    VOLUMES_READY = "VolumesReady"
+    PAUSED = "Paused"
+    HIBERNATED = "Hibernated"
+    DRAIN_BLOCKED = "DrainBlocked"
+    UPDATE_PENDING = "UpdatePending"
+    REPLAYING = "Replaying"
+
+    # FaunaCluster, written by the archive controller
+    BACKUP_HEALTHY = "BackupHealthy"
+    ARCHIVE_HEALTHY = "ArchiveHealthy"
+    RECOVERABLE = "Recoverable"
+
+    # FaunaBackup. A FaunaRestore has only the first.
+    SUCCEEDED = "Succeeded"
+    VERIFIED = "Verified"
+    ARCHIVE_VERIFIED = "ArchiveVerified"
+
+
+# The conditions that `kubectl fauna status` lists as problems when they are not False.
+NEGATIVE_CONDITIONS = frozenset(
+    {
+        ConditionType.PROGRESSING,
+        ConditionType.DEGRADED,
+        ConditionType.QUORUM_AT_RISK,
+        ConditionType.PAUSED,
+        ConditionType.HIBERNATED,
+        ConditionType.DRAIN_BLOCKED,
+    }
+)
+# The archive controller writes these, and the cluster controller copies them unchanged.
+ARCHIVE_CONDITIONS = (
+    ConditionType.BACKUP_HEALTHY,
+    ConditionType.ARCHIVE_HEALTHY,
+    ConditionType.RECOVERABLE,
+)
+
+
+class Reason(StrEnum):
+    """The reason of a condition or a blocker. Each is listed under its main use."""
+
+    # Any kind
+    CREATE_REFUSED = "CreateRefused"  # the API server rejected a new object
+    DELETING = "Deleting"
+    INVALID_POD_TEMPLATE = "InvalidPodTemplate"
+    NAME_CONFLICT = "NameConflict"  # an unrelated object has a name that is needed
+    NOT_ALLOWED = "NotAllowed"  # by the operator's policy or by the cluster's spec
+    PENDING = "Pending"
+    RECONCILE_FAILED = "ReconcileFailed"
+    WAITING = "Waiting"  # for another backup or restore
+
+    # Available
+    QUORUM_HEALTHY = "QuorumHealthy"
+    QUORUM_DEGRADED = "QuorumDegraded"
+    BOOTSTRAPPING = "Bootstrapping"
+    RESTORING = "Restoring"
+    DISK_FULL = "DiskFull"
+    HIBERNATING = "Hibernating"
+    HIBERNATED = "Hibernated"
+    RESUMING = "Resuming"
+    QUORUM_LOST = "QuorumLost"  # too few voters respond, or damage prevents an election
+    NO_LEADER = "NoLeader"  # members respond, but none reports a confirmed leader
+    UNREACHABLE = "Unreachable"  # no member responds to the operator
+    UNOBSERVED = "Unobserved"  # the operator cannot read the cluster's Kubernetes objects
+
+    # Ready of a FaunaCluster, in normal operation
+    ALL_MEMBERS_READY = "AllMembersReady"
+    RECONCILING = "Reconciling"
+    ADOPTING = "Adopting"  # existing volumes
+    ARCHIVING_DEMOTION = "ArchivingDemotion"
+    CATCHING_UP = "CatchingUp"
+    CHANGE_PENDING = "ChangePending"  # a membership change is being committed
+    CHECKING_BACKUPS = "CheckingBackups"
+    DRAINING = "Draining"
+    PROMOTION_PENDING = "PromotionPending"
+    RECOVERING = "Recovering"  # a FaunaRestore is waiting
+    RESEEDING = "Reseeding"
+    RETIRING = "Retiring"  # the pod of a removed member is terminating
+    WAITING_FOR_MEMBER = "WaitingForMember"  # during a rolling update
+
+    # Ready of a FaunaCluster, with a problem
+    AUTO_RESTORE_BLOCKED = "AutoRestoreBlocked"
+    BACKUP_CHECK_FAILED = "BackupCheckFailed"
+    CA_SECRET_MISSING = "CASecretMissing"
+    DEMOTION_NOT_CONFIRMED = "DemotionNotConfirmed"
+    DEMOTION_REFUSED = "DemotionRefused"
+    EXISTING_BACKUPS = "ExistingBackups"  # of an earlier cluster with this name
+    HIBERNATION_BLOCKED = "HibernationBlocked"
+    IDENTITY_MISMATCH = "IdentityMismatch"
+    INCONSISTENT_VOLUMES = "InconsistentVolumes"
+    INVALID_MAINTENANCE_WINDOW = "InvalidMaintenanceWindow"
+    MEMBERS_NOT_READY = "MembersNotReady"
+    NETWORK_POLICY_REFUSED = "NetworkPolicyRefused"
+    PROMOTION_NOT_CONFIRMED = "PromotionNotConfirmed"
+    PROMOTION_REFUSED = "PromotionRefused"
+    REMOVE_BLOCKED = "RemoveBlocked"
+    REPLACE_BLOCKED = "ReplaceBlocked"
+    RESEED_FAILED = "ReseedFailed"
+    RESEED_REFUSED = "ReseedRefused"
+    RESTORE_FAILED = "RestoreFailed"
+    ROLLOUT_STUCK = "RolloutStuck"
+    ROOT_SECRET_INVALID = "RootSecretInvalid"
+    ROOT_SECRET_MISSING = "RootSecretMissing"
+    SEED_FAILED = "SeedFailed"
+    SERVER_SECRET_UNUSABLE = "ServerSecretUnusable"
+    SERVICE_REFUSED = "ServiceRefused"
+    SOURCE_STILL_ARCHIVING = "SourceStillArchiving"
+    UNCLAIMED_VOLUMES = "UnclaimedVolumes"
+    UNSCHEDULABLE = "Unschedulable"
+    VOLUME_LOST = "VolumeLost"
+
+    # Progressing
+    SCALING = "Scaling"
+    UPDATING = "Updating"
+    REPLACING = "Replacing"
+    DEMOTING = "Demoting"
+    PROMOTING = "Promoting"
+    IDLE = "Idle"
+    STALLED = "Stalled"
+
+    # Degraded
+    FULL_REDUNDANCY = "FullRedundancy"
+    MEMBER_DOWN = "MemberDown"
+    STATE_MISSING = "StateMissing"
+    VOTERS_MISSING = "VotersMissing"
+    READ_REPLICAS_MISSING = "ReadReplicasMissing"
+    READ_REPLICA_DOWN = "ReadReplicaDown"
+    TOPOLOGY_UNSATISFIED = "TopologyUnsatisfied"
+
+    # QuorumAtRisk
+    SURVIVES_ONE_LOSS = "SurvivesOneLoss"
+    FAULT_TOLERANCE_ZERO = "FaultToleranceZero"
+
+    # TopologySatisfied
+    SPREAD = "Spread"
+    NODE_SHARED = "NodeShared"
+    ZONE_HOLDS_MAJORITY = "ZoneHoldsMajority"
+    TOPOLOGY_UNKNOWN = "TopologyUnknown"
+
+    # TLSReady
+    VALID = "Valid"
+    CA_EXPIRED = "CAExpired"
+    CA_NOT_READY = "CANotReady"
+
+    # RootSecretReady
+    CURRENT = "Current"
+    OVERLAP = "Overlap"  # members also accept a previous root secret
+    ROTATING = "Rotating"
+
+    # VolumesReady
+    SIZE_MATCHES_SPEC = "SizeMatchesSpec"
+    VOLUME_NEARLY_FULL = "VolumeNearlyFull"
+    VOLUME_FULL = "VolumeFull"
+    RESIZING = "Resizing"
+    RESIZE_REFUSED = "ResizeRefused"
+
+    # Paused and Hibernated
+    PAUSED = "Paused"
+    NOT_PAUSED = "NotPaused"
+    NOT_HIBERNATED = "NotHibernated"
+
+    # DrainBlocked
+    SINGLE_MEMBER = "SingleMember"
+    QUORUM_AT_RISK = "QuorumAtRisk"
+
+    # UpdatePending
+    OUTSIDE_MAINTENANCE_WINDOW = "OutsideMaintenanceWindow"
+    WAITING_FOR_OTHER_CLUSTERS = "WaitingForOtherClusters"
+    UPGRADE_HALTED = "UpgradeHalted"
+    MEMBERS_NOT_HEALTHY = "MembersNotHealthy"
+
+    # Replaying
+    NO_SOURCE = "NoSource"
+    NO_REPLAYER = "NoReplayer"
+
+    # BackupHealthy, ArchiveHealthy and Recoverable
+    LAST_BACKUP_VERIFIED = "LastBackupVerified"
+    LAST_BACKUP_FAILED = "LastBackupFailed"
+    NOT_VERIFIED = "NotVerified"
+    ARCHIVING = "Archiving"
+    BACKUP_AVAILABLE = "BackupAvailable"
+
+    # Succeeded of a FaunaBackup
+    CLUSTER_HIBERNATED = "ClusterHibernated"
+    CLUSTER_UNAVAILABLE = "ClusterUnavailable"
+    DEPENDENCY_MISSING = "DependencyMissing"
+    IN_USE = "InUse"  # a restore is reading the backup that is to be deleted
+    NAMESPACE_TERMINATING = "NamespaceTerminating"
+    NO_CLUSTER = "NoCluster"
+    NO_MEMBERS = "NoMembers"
+    NO_STORAGE = "NoStorage"
+
+    # Verified, where the first two are the level that passed, and ArchiveVerified
+    CHECKSUM = "Checksum"
+    RESTORE = "Restore"
+    VERIFICATION_DISABLED = "VerificationDisabled"
+    INTACT = "Intact"
+    DAMAGED = "Damaged"
+    INCOMPLETE = "Incomplete"
+
+    # FaunaScheduledBackup
+    SCHEDULED = "Scheduled"
+    SUSPENDED = "Suspended"
+    INVALID_SCHEDULE = "InvalidSchedule"
+
+    # FaunaDatabase
+    APPLIED = "Applied"
+    APPLYING = "Applying"
+    BUILDING_INDEXES = "BuildingIndexes"
+    CLUSTER_IS_STANDBY = "ClusterIsStandby"
+    CLUSTER_NOT_FOUND = "ClusterNotFound"
+    DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DUPLICATE_DATABASE = "DuplicateDatabase"
+    INDEX_BUILD_FAILED = "IndexBuildFailed"
+    INVALID_SCHEMA = "InvalidSchema"
+    ROLE_NOT_FOUND = "RoleNotFound"
+    SCHEMA_NOT_FOUND = "SchemaNotFound"
+    SECRET_CONFLICT = "SecretConflict"
+
+
+class PodReason(StrEnum):
+    """The reasons for a pod that does not run, as far as the operator acts on them."""
+
+    # From Kubernetes
+    CRASH_LOOP_BACK_OFF = "CrashLoopBackOff"
+    CREATE_CONTAINER_CONFIG_ERROR = "CreateContainerConfigError"
+    CREATE_CONTAINER_ERROR = "CreateContainerError"
+    ERR_IMAGE_NEVER_PULL = "ErrImageNeverPull"
+    ERR_IMAGE_PULL = "ErrImagePull"
+    FAILED_CREATE = "FailedCreate"
+    FAILED_MOUNT = "FailedMount"
+    IMAGE_PULL_BACK_OFF = "ImagePullBackOff"
+    INVALID_IMAGE_NAME = "InvalidImageName"
+    RUN_CONTAINER_ERROR = "RunContainerError"
+
+    # From the operator, where Kubernetes gives no reason
+    CONTAINER_FAILED = "ContainerFailed"  # exited with an error, and was not restarted
+    SIDECAR_NOT_READY = "SidecarNotReady"
+
+
+class RecoveryReason(StrEnum):
+    """The archiver's reason that the promised recovery point cannot be restored."""
+
+    NONE = ""  # it can be restored
+    NO_BACKUP = "NoBackup"
+    BACKUP_DAMAGED = "BackupDamaged"
+    ARCHIVE_GAP = "ArchiveGap"
+    ARCHIVE_DAMAGED = "ArchiveDamaged"
+    ARCHIVE_LAGGING = "ArchiveLagging"
+    STORE_UNAVAILABLE = "StoreUnavailable"
+    NOT_CHECKED = "NotChecked"
+
+
+class ReplayReason(StrEnum):
+    """The states of a standby's replayer that the operator acts on."""
+
+    REPLAYING = "Replaying"
+    WAITING_FOR_SOURCE = "WaitingForSource"
+
+    # The replay has stopped until someone intervenes.
+    ARCHIVE_GAP = "ArchiveGap"
+    DIVERGED = "Diverged"
+    KEY_REFUSED = "KeyRefused"
+    SECOND_WRITER = "SecondWriter"
+    SEGMENT_DAMAGED = "SegmentDamaged"
+    SOURCE_REPLACED = "SourceReplaced"
+    SOURCE_RESTORED = "SourceRestored"
+    UNSUPPORTED_FEATURE_LEVEL = "UnsupportedFeatureLevel"
+
+
+# A reason that is passed on as it was read from Kubernetes, a member or a stored status. It can
+# equal a member of any enum here, so compare reasons with `==`, never with `is`.
+ExternalReason = NewType("ExternalReason", str)
+if TYPE_CHECKING:
+    # A FaunaBackup or FaunaRestore that is not blocked reports its phase as the reason.
+    AnyReason = (
+        Reason
+        | PodReason
+        | RecoveryReason
+        | ReplayReason
+        | BackupPhase
+        | RestorePhase
+        | ExternalReason
+    )
+else:
+    AnyReason = str  # msgspec cannot decode a union of string types

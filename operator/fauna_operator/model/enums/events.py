@@ -1,0 +1,93 @@
+"""The reasons of the Kubernetes Events that the operator emits."""
+
+from enum import StrEnum
+
+
+class EventReason(StrEnum):
+    """The reason of an Event. A few repeat the reason of the condition that they announce."""
+
+    # Members and leadership
+    MEMBER_ADDED = "MemberAdded"
+    MEMBER_PROMOTED = "MemberPromoted"
+    MEMBER_REMOVED = "MemberRemoved"
+    MEMBER_REPLACED = "MemberReplaced"
+    MEMBER_QUARANTINED = "MemberQuarantined"
+    MEMBER_CANNOT_START = "MemberCannotStart"
+    LEADER_TRANSFERRED = "LeaderTransferred"
+    LEADER_CHANGED = "LeaderChanged"
+    QUORUM_LOST = "QuorumLost"
+    QUORUM_RESTORED = "QuorumRestored"
+
+    # Operations
+    ROLLOUT_STARTED = "RolloutStarted"
+    ROLLOUT_FINISHED = "RolloutFinished"
+    ROLLOUT_PAUSED = "RolloutPaused"  # a pod template was recorded as failed
+    STEP_BLOCKED = "StepBlocked"
+    DRAIN_BLOCKED = "DrainBlocked"
+    HIBERNATED = "Hibernated"
+    RESUMED = "Resumed"
+
+    # Certificates and the root secret
+    CA_ROTATION_STARTED = "CARotationStarted"
+    CA_PUBLISHED = "CAPublished"
+    CA_SWITCHED = "CASwitched"
+    CA_DROPPED = "CADropped"
+    CA_ROTATION_FINISHED = "CARotationFinished"
+    ROOT_SECRET_ROTATING = "RootSecretRotating"
+    ROOT_SECRET_ROTATED = "RootSecretRotated"
+    ROOT_SECRET_REGENERATED = "RootSecretRegenerated"
+    ROOT_SECRET_MISSING = "RootSecretMissing"
+    ROOT_SECRET_INVALID = "RootSecretInvalid"
+
+    # Volumes
+    VOLUME_NEARLY_FULL = "VolumeNearlyFull"
+    VOLUME_FULL = "VolumeFull"
+    WRITES_REFUSED = "WritesRefused"
+    WRITES_RESUMED = "WritesResumed"
+    VOLUME_EXPANSION_REQUESTED = "VolumeExpansionRequested"
+    RESIZE_REFUSED = "ResizeRefused"
+    VOLUMES_ADOPTED = "VolumesAdopted"
+    VOLUME_QUARANTINED = "VolumeQuarantined"
+    VOLUME_DELETED = "VolumeDeleted"
+
+    # The backups and restores of a cluster
+    RECOVERABLE = "Recoverable"
+    NOT_RECOVERABLE = "NotRecoverable"
+    BASE_BACKUP_STARTED = "BaseBackupStarted"
+    BASE_BACKUP_REFUSED = "BaseBackupRefused"
+    RESTORE_STARTED = "RestoreStarted"
+    RESTORE_FINISHED = "RestoreFinished"
+    RESTORE_FAILED = "RestoreFailed"
+    AUTO_RESTORE_STARTED = "AutoRestoreStarted"
+    AUTO_RESTORE_FINISHED = "AutoRestoreFinished"
+    AUTO_RESTORE_FAILED = "AutoRestoreFailed"
+    EXISTING_BACKUPS = "ExistingBackups"
+    SOURCE_STILL_ARCHIVING = "SourceStillArchiving"
+    BACKUP_CHECK_FAILED = "BackupCheckFailed"
+    EXISTING_BACKUPS_RESTORED = "ExistingBackupsRestored"
+
+    # Standbys
+    DEMOTED = "Demoted"
+    DEMOTION_ARCHIVED = "DemotionArchived"
+    PROMOTED = "Promoted"
+    REPLAY_STOPPED = "ReplayStopped"
+    REPLAYER_REFUSED = "ReplayerRefused"
+
+    # FaunaBackup
+    BACKUP_SUCCEEDED = "BackupSucceeded"
+    BACKUP_FAILED = "BackupFailed"
+    BACKUP_DATA_RETAINED = "BackupDataRetained"
+
+    # FaunaDatabase
+    DATABASE_APPLIED = "DatabaseApplied"
+    DATABASE_DELETED = "DatabaseDeleted"
+    SCHEMA_APPLIED = "SchemaApplied"
+    KEY_ISSUED = "KeyIssued"
+    KEY_ROLE_CHANGED = "KeyRoleChanged"
+    KEY_REVOKED = "KeyRevoked"
+    CREATE_REFUSED = "CreateRefused"
+    DATA_LOSS_NOT_CONFIRMED = "DataLossNotConfirmed"
+    DUPLICATE_DATABASE = "DuplicateDatabase"
+    INDEX_BUILD_FAILED = "IndexBuildFailed"
+    INVALID_SCHEMA = "InvalidSchema"
+    SECRET_CONFLICT = "SecretConflict"
