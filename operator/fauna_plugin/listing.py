@@ -1,6 +1,5 @@
 """The commands `backups` and `prune-backups`, which reach a store through a temporary pod."""
 
-import json
 import time
 from contextlib import suppress
 from functools import partial
@@ -12,6 +11,8 @@ from fauna_operator.model import Spec
 from fauna_operator.model.containers import CONTAINER, termination
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.problems import PERSISTENT_REASONS, pod_problem
+from fauna_operator.model.results.failure import Failure, last_line
+from fauna_operator.model.results.jobs import PruneResult
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.listing import listing_pod, pruning_pod
 from fauna_plugin.kubectl import Kubectl, NotFound, Refused
@@ -96,14 +97,14 @@ def prune_backups(
     folder = folder.lower()
     spec = _pod_spec(kubectl, StoreOptions(**options), "")
 
-    def run(*flags: str) -> Manifest:
+    def run(*flags: str) -> PruneResult:
         arguments = ["--log-format=json", f"--min-idle={min_idle}", *flags, "--", folder]
         log = _run_pod(kubectl, pruning_pod(spec, arguments, timeout_s), timeout_s)
         [line] = (each for each in log.splitlines() if each.startswith('{"dry_run"'))
-        return dict(json.loads(line))
+        return msgspec.json.decode(line, type=PruneResult)
 
     found = run()
-    _require_unused(kubectl, folder.rpartition("/")[2], found["cluster"].rpartition("/")[0])
+    _require_unused(kubectl, folder.rpartition("/")[2], found.cluster.rpartition("/")[0])
     assert spec.backup.storage is not None, "checked by _parse_spec"
     location = f"{spec.backup.storage.location}/{folder}/"
     resources = [
@@ -112,8 +113,8 @@ def prune_backups(
         if (each.get("status") or {}).get("uri", "").startswith(location)
     ]
     click.echo(
-        f"{location} holds {found['backups']} usable backups of {found['cluster'] or '<unnamed>'} "
-        f"among {found['objects']} objects with {found['stored_bytes']:,} bytes"
+        f"{location} holds {found.backups} usable backups of {found.cluster or '<unnamed>'} "
+        f"among {found.objects} objects with {found.stored_bytes:,} bytes"
     )
     if resources:
         click.echo(f"FaunaBackups of this data: {', '.join(resources)}")
@@ -245,7 +246,6 @@ def _await_exit(kubectl: Kubectl, name: str, timeout_s: int) -> Manifest:
 
 
 def _failure(exited: Manifest) -> str:
-    line = str(exited.get("message", "")).strip().rpartition("\n")[2]
-    with suppress(ValueError, KeyError, TypeError):
-        return str(json.loads(line)["detail"])
-    return line or f"{exited.get('reason', 'Error')}, exit code {exited['exitCode']}"
+    message = str(exited.get("message", ""))
+    detail = Failure.from_message(message).detail or last_line(message)
+    return detail or f"{exited.get('reason', 'Error')}, exit code {exited['exitCode']}"

@@ -23,9 +23,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
-from typing import Any, Literal, Protocol
+from typing import Literal, Protocol
 
 from faunadb.backup.document_counts import DocumentCounts
 from faunadb.backup.manifest import (
@@ -94,8 +93,8 @@ class BackupContext:
     random_bytes: Callable[[int], bytes]
 
 
-def make_backup(options: BackupOptions, context: BackupContext) -> dict[str, Any]:
-    """Create a backup, or verify it if it already exists, and return its `backup_result`.
+def make_backup(options: BackupOptions, context: BackupContext) -> Manifest:
+    """Create a backup, or verify it if it already exists, and return its manifest.
 
     Raises `Corrupt`, `NoMemberAvailable`, `MemberRefused`, `StoreFailed` or OSError.
     """
@@ -107,7 +106,7 @@ def make_backup(options: BackupOptions, context: BackupContext) -> dict[str, Any
             "backup_exists", backup_id=options.backup_id, created=manifest.created
         )
         verify_backup(manifest, options.verify, options.scratch_dir, context)
-    return backup_result(manifest, options.verify)
+    return manifest
 
 
 def verify_backup(
@@ -119,27 +118,6 @@ def verify_backup(
     elif verify == "restore":
         with _scratch(scratch_dir) as folder:
             _restore_in(folder, manifest, context)
-
-
-def backup_result(manifest: Manifest, verified: Verify) -> dict[str, Any]:
-    """Return the summary that is printed and written to the container's termination message."""
-    return {
-        "backup_id": manifest.backup_id,
-        "cluster_id": manifest.cluster_id,
-        "incarnation": manifest.incarnation,
-        "member": manifest.member,
-        "created": manifest.created,
-        "term": manifest.term,
-        "index": manifest.index,
-        "txn_ts": manifest.last_ts,
-        "size_bytes": manifest.size_bytes(),
-        "stored_bytes": manifest.stored_bytes(),
-        "parts": len(manifest.parts),
-        "documents": sum(manifest.documents.values()),
-        "state_hash": manifest.state_hash,
-        "manifest_sha256": sha256(encode_manifest(manifest)).hexdigest(),
-        "verified": verified,
-    }
 
 
 # ---------------------------------------------------------------- steps

@@ -10,6 +10,7 @@ reported in the result instead of raising an error.
 from pathlib import Path
 from typing import Any
 
+from faunadb.cli.results import InspectionResult
 from faunadb.disk.checkpoint import Checkpoint, read_checkpoint
 from faunadb.disk.crash_marker import has_crashed
 from faunadb.disk.files import DirectoryFiles
@@ -39,7 +40,7 @@ def inspect_directory(data_dir: Path) -> dict[str, Any]:
         files.close()
 
 
-def summarize_directory(data_dir: Path) -> dict[str, Any]:
+def summarize_directory(data_dir: Path) -> InspectionResult:
     """Return a description that fits into a container's termination message.
 
     `state` is "member" only if the directory has an intact log and a state to recover from.
@@ -50,20 +51,20 @@ def summarize_directory(data_dir: Path) -> dict[str, Any]:
     except UnsupportedFormat:
         raise
     except Corrupt:
-        return {"state": "corrupt"}
+        return InspectionResult("corrupt")
     if found["state"] == "empty":
-        return {"state": "empty"}
+        return InspectionResult("empty")
     keys = ("cluster_id", "member_id", "incarnation", "incarnation_salt")
     identity, log = {key: found[key] for key in keys}, found["log"]
     if "corrupt" in log or _lacks_state(found["checkpoint"]):
-        return {"state": "corrupt", **identity}
-    return {
-        "state": "member" if log["last"]["index"] else "empty",
+        return InspectionResult("corrupt", **identity)
+    return InspectionResult(
+        "member" if log["last"]["index"] else "empty",
         **identity,
-        "last_term": log["last"]["term"],
-        "last_index": log["last"]["index"],
-        "highest_member_id": (found["configuration"] or {}).get("highest_member_id", 0),
-    }
+        last_term=log["last"]["term"],
+        last_index=log["last"]["index"],
+        highest_member_id=(found["configuration"] or {}).get("highest_member_id", 0),
+    )
 
 
 def _lacks_state(checkpoint: dict[str, Any]) -> bool:

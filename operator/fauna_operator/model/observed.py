@@ -26,6 +26,7 @@ from fauna_operator.model.limits import truncated
 from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import RestoreRequest
+from fauna_operator.model.results.jobs import Result, decode_result
 from fauna_operator.model.root_secrets import LoadedRootSecrets, RootSecretState
 
 CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
@@ -75,7 +76,7 @@ class Job(msgspec.Struct, frozen=True):
     message: str = ""  # why it failed, if `state` is "Failed"
     failed: int = 0  # the number of failed pods
     deleting: bool = False
-    result: Mapping[str, Any] = {}  # the command's JSON result; {} if it is not available
+    output: str = ""  # the last line of the successful command; "" if it is not available
     problem: Problem | None = None  # why an unfinished Job is not running
     blocked_hash: str = ""  # its template hash if `problem` keeps it from working, otherwise ""
 
@@ -83,6 +84,10 @@ class Job(msgspec.Struct, frozen=True):
     def cause(self) -> AnyReason | None:
         """The reason of `problem`, or None if there is none."""
         return self.problem.reason if self.problem is not None else None
+
+    def result(self, result_type: type[Result]) -> Result:
+        """Return the command's result. Raises `msgspec.ValidationError` if it is malformed."""
+        return decode_result(self.output, result_type)
 
     def progress(self, activity: str) -> str:
         """Describe an unfinished Job, which does `activity` unless it has a problem."""

@@ -4,8 +4,6 @@ Members, Jobs and the log archiver all report through `Problem`. This module der
 status. `clients/diagnosis.py` adds the causes that Kubernetes records only in Events.
 """
 
-from typing import Any
-
 import msgspec
 
 from fauna_operator.errors import CreateRefused, NameConflict, NotAllowed, OperatorError
@@ -13,6 +11,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import CONTAINER, STARTING_REASONS, container_status
 from fauna_operator.model.enums import AnyReason, ExternalReason, PodReason, Reason
 from fauna_operator.model.objects import Object
+from fauna_operator.model.results.failure import Failure, last_line
 
 DETAIL_CHARS_MAX = 400
 # Part of the API server's message. This rejection has the same status and reason as any other.
@@ -99,8 +98,9 @@ def _container_problem(pod: Object, container: Object) -> Problem | None:
     subject = f"in container {container.get('name')}"
     if reason == PodReason.CRASH_LOOP_BACK_OFF or exited.get("exitCode"):
         exited = exited or container.get("lastState", {}).get("terminated") or {}
-        last_line = str(exited.get("message", "")).strip().rpartition("\n")[2]
-        cause = ": ".join(filter(None, (exited.get("reason"), _summary(last_line))))
+        output = str(exited.get("message", ""))
+        summary = str(Failure.from_message(output)) or last_line(output)
+        cause = ": ".join(filter(None, (exited.get("reason"), summary)))
         # The kubelet alternates between the states of a crash loop; the reason stays the same.
         restarted = reason or container.get("restartCount")
         reason = PodReason.CRASH_LOOP_BACK_OFF if restarted else PodReason.CONTAINER_FAILED
@@ -118,12 +118,3 @@ def _image(pod: Object, container: Object) -> str:
     spec = pod.get("spec", {})
     declared = (*spec.get("initContainers", ()), *spec.get("containers", ()))
     return next((c.get("image", "") for c in declared if c["name"] == container.get("name")), "")
-
-
-def _summary(line: str) -> str:
-    """Return the reason and detail of the JSON line of a fatal exit, or any other line as it is."""
-    try:
-        fields = msgspec.json.decode(line, type=dict[str, Any])
-    except msgspec.DecodeError:
-        return line
-    return ": ".join(str(fields[key]) for key in ("reason", "detail") if fields.get(key)) or line

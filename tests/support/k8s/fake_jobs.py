@@ -17,6 +17,7 @@ from fauna_operator.model.backups import FINALIZER
 from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.objects import Manifest
+from support.job_results import example
 from support.k8s.api_faults import FaultyApiServer
 
 NAMESPACE, CLUSTER = "default", "orders"
@@ -252,11 +253,11 @@ class BackupEnvironment(FaultyApiServer):
                 "backup data deleted while a pod is writing it",
             )
             self.store.pop(backup, None)
-            _terminate(pod, 0, '{"objects_removed": 4}')
+            _terminate(pod, 0, msgspec.json.encode(example("delete-backup")).decode())
         elif args["verb"] == "verify":
             level = "restore" if "--restore" in args else "checksum"
             found = msgspec.json.encode(
-                result(backup, level, created=self.created.get(backup))
+                result(backup, level, created=self.created.get(backup, ""))
             ).decode()
             exists = self.store.get(backup, 0) > PARTS and args["--cluster-id"] == CLUSTER_ID
             _terminate(pod, *((0, found) if exists else (78, '{"reason": "no_manifest"}')))
@@ -287,11 +288,11 @@ class BackupEnvironment(FaultyApiServer):
 
 def result(backup_id: str, verified: str, **more: Any) -> Manifest:
     """Return the result that `faunadb backup` prints as its last line."""
-    return {
+    values = {
         "backup_id": backup_id,
         "cluster_id": CLUSTER_ID,
-        "incarnation": 1,
         "member": "orders-2.orders-members.default.svc",
+        "created": "",  # the operator then takes the backup for a new one
         "term": 3,
         "index": 812,
         "txn_ts": 1_800_000_000_000_000,
@@ -302,8 +303,8 @@ def result(backup_id: str, verified: str, **more: Any) -> Manifest:
         "state_hash": "ab" * 16,
         "manifest_sha256": "cd" * 32,
         "verified": verified,
-        **more,
     }
+    return example("backup with archive check" if "archive" in more else "backup", **values | more)
 
 
 def backup(name: str = "one", **spec: Any) -> Manifest:

@@ -30,6 +30,7 @@ from fauna_operator.model import (
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import ANY_LABELS, Labels, Manifest
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
+from support.job_results import example
 from support.k8s.api_faults import InvariantViolation
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
 
@@ -82,7 +83,7 @@ class RestoreEnvironment(ClusterEnvironment):
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
     inspections: dict[str, Manifest] = field(default_factory=dict)  # the results, by Job name
     # The result of `find-cluster`, or None if it cannot read the store.
-    namesake: Manifest | None = field(default_factory=lambda: {"state": "absent"})
+    namesake: Manifest | None = field(default_factory=lambda: example("find-cluster absent"))
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
@@ -91,21 +92,28 @@ class RestoreEnvironment(ClusterEnvironment):
             job = self._visible_objects().get(("Job", labels[names.JOB_NAME]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
                 return []
-            time = _arguments(job["spec"]["template"]).get("--target-time", "latest")
-            restored = {
-                "index": RESTORED_LAST,
-                "target_index": RESTORED_LAST if time == "latest" else None,
-                "txn_ts": 1,
-                "state_hash": "ab",
-                "from_cluster_id": "ab" * 16,
-                "backup_id": self.newest_backup,
-                "subfolder": self.newest_subfolder,
-            }
-            text = msgspec.json.encode(self.inspections.get(labels[names.JOB_NAME], restored))
+            reported = self.inspections.get(labels[names.JOB_NAME])
+            text = msgspec.json.encode(self._restore_result(job) if reported is None else reported)
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
             status = {"containerStatuses": [{"name": "faunadb", "state": state}]}
             return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]
         return await super().find(kind, namespace, labels)
+
+    def _restore_result(self, job: Manifest) -> Manifest:
+        pod = job["spec"]["template"]
+        point = {
+            "index": RESTORED_LAST,
+            "txn_ts": 1,
+            "from_cluster_id": "ab" * 16,
+            "backup_id": self.newest_backup,
+        }
+        if "--dry-run" not in pod["spec"]["containers"][0]["args"]:
+            return example("restore by ID", **point, state_hash="ab")
+        is_latest = _arguments(pod).get("--target-time", "latest") == "latest"
+        target = RESTORED_LAST if is_latest else None
+        return example(
+            "dry run by ID", **point, target_index=target, subfolder=self.newest_subfolder
+        )
 
     async def create(self, manifest: Manifest) -> Manifest:
         stored = copy.deepcopy(manifest)
@@ -353,14 +361,16 @@ class RestoreEnvironment(ClusterEnvironment):
         job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
 
     def _inspect(self, job: Manifest, disk: Disk) -> None:
-        self.inspections[job["metadata"]["name"]] = {
-            "state": "member" if disk.last else "empty",
-            "cluster_id": disk.cluster_id,
-            "member_id": disk.member_id,
-            "incarnation": disk.incarnation,
-            "last_term": disk.term,
-            "last_index": disk.last,
-        }
+        self.inspections[job["metadata"]["name"]] = example(
+            "inspect member",
+            state="member" if disk.last else "empty",
+            cluster_id=disk.cluster_id,
+            member_id=disk.member_id,
+            incarnation=disk.incarnation,
+            last_term=disk.term,
+            last_index=disk.last,
+            highest_member_id=0,
+        )
         job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
 
     # -- Actions of users ----------------------------------------------------------------------

@@ -175,8 +175,8 @@ class World(ArchivedCluster):
         """Run a command on `store` and return its result. Raises one of `FAILURES`."""
         result: Manifest = {}
 
-        def run_work(_name: str, _options: object, work: Callable[..., Manifest]) -> None:
-            result.update(work(self._context(store)))
+        def run_work(_name: str, _options: object, work: Callable[..., object]) -> None:
+            result.update(msgspec.to_builtins(work(self._context(store))))
 
         def fail(_code: int, reason: str, detail: str) -> None:
             raise TargetUnreachable(reason, detail)
@@ -223,10 +223,10 @@ class World(ArchivedCluster):
             self.cluster_id, backup_id, "checksum", self._folder, self.members, cluster=NAME
         )
         try:
-            result = make_backup(options, self._context(self.store))
+            taken = make_backup(options, self._context(self.store))
         except StoreFailed as error:
             return status | {"error": str(error)}
-        snapshot = {"snapshotIndex": result["index"], "snapshotTime": iso(result["txn_ts"] / 1e6)}
+        snapshot = {"snapshotIndex": taken.index, "snapshotTime": iso(taken.last_ts / 1e6)}
         return status | snapshot | {"verifiedAt": now}
 
     # ------------------------------------------------------------ new incarnations

@@ -11,12 +11,12 @@ Note: the store does not show whether a cluster exists, only whether it has writ
 import re
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any
 
 from faunadb.backup.catalog import Timeline, catalog_of
 from faunadb.backup.manifest import MANIFEST, backup_folder
 from faunadb.backup.object_store import ObjectStore, StoredObject, Subfolder
 from faunadb.backup.replay import format_time
+from faunadb.cli.results import PruneResult
 
 CLUSTER_FOLDER = re.compile(r"(?:(copy-[0-9a-f]{8})/)?([0-9a-f]{32})")
 
@@ -38,9 +38,7 @@ def folder_sizes(listed: Iterable[StoredObject]) -> dict[str, int]:
     return dict(sizes)
 
 
-def prune(
-    store: ObjectStore, folder: str, *, active_after_us: int, dry_run: bool
-) -> dict[str, Any]:
+def prune(store: ObjectStore, folder: str, *, active_after_us: int, dry_run: bool) -> PruneResult:
     """Delete a cluster's `folder`, which matches `CLUSTER_FOLDER`, and describe its contents.
 
     Raises `PruneRefused` if it is empty or has data from after `active_after_us`, or `StoreFailed`.
@@ -73,15 +71,15 @@ def prune(
                 f"the earlier data of {folder} is deleted, but {written.key} was written "
                 "meanwhile; if the cluster is still in use, take a backup of it now",
             )
-    return {
-        "dry_run": dry_run,
-        "folder": folder,
-        "cluster": next((each.cluster for each in timelines if each.cluster), ""),
-        "backups": len(created_us),
-        "objects": len(sizes),
-        "stored_bytes": sum(sizes.values()),
-        "last_active": format_time(active_us) if active_us else "",
-    }
+    return PruneResult(
+        dry_run=dry_run,
+        folder=folder,
+        cluster=next((each.cluster for each in timelines if each.cluster), ""),
+        backups=len(created_us),
+        objects=len(sizes),
+        stored_bytes=sum(sizes.values()),
+        last_active=format_time(active_us) if active_us else "",
+    )
 
 
 def _last_active_us(timeline: Timeline) -> int:

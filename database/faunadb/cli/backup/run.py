@@ -21,7 +21,10 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from faunadb.backup import manifest, replay, verify
 from faunadb.backup.archive_format import TargetUnreachable
@@ -30,7 +33,6 @@ from faunadb.backup.create import (
     BackupContext,
     BackupOptions,
     Verify,
-    backup_result,
     make_backup,
     verify_backup,
 )
@@ -59,12 +61,24 @@ from faunadb.cli.backup.catalog_output import catalog_json, catalog_lines
 from faunadb.cli.backup.namesakes import describe_namesakes, find_active, find_namesakes
 from faunadb.cli.backup.prune import CLUSTER_FOLDER, PruneRefused, folder_sizes, prune
 from faunadb.cli.backup.verify_archive import check_recent, verify_archive
+from faunadb.cli.results import (
+    ArchiveVerdict,
+    BackupResult,
+    DeletionResult,
+    DryRunResult,
+    FoundSource,
+    PruneResult,
+    RestoredResult,
+    SearchResult,
+)
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.server.process.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
 from faunadb.server.process.log import Logger
 from faunadb.server.process.system import SystemRandom
+
+Result = TypeVar("Result", bound=Struct | dict[str, Any])
 
 LATEST = "latest"
 USAGE_ERRORS = ("no_match", "ambiguous_cluster", "data_loss")
@@ -80,7 +94,7 @@ def run_backup(options: dict[str, Any]) -> None:
     except ValueError as error:
         fail(USAGE, "usage", str(error))
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> BackupResult:
         source = MemberSnapshotSource(
             members=tuple(part for part in options["members"].split(",") if part.strip()),
             tls_dir=options["tls_dir"],
@@ -95,11 +109,11 @@ def run_backup(options: dict[str, Any]) -> None:
             source=source,
             cluster=options["cluster_name"],
         )
-        if until_s is None:
-            return make_backup(backup_options, context)
         ids = options["cluster_id"], options["backup_id"]
-        is_retry = verify.find_manifest(context.objects, *ids) is not None
-        result = make_backup(backup_options, context)
+        is_retry = until_s is not None and verify.find_manifest(context.objects, *ids) is not None
+        result = BackupResult.of(make_backup(backup_options, context), backup_options.verify)
+        if until_s is None:
+            return result
         if is_retry:  # the check may be what ended the earlier attempt
             return _with_verdict(result, "Incomplete", "an earlier attempt took the backup")
         check = partial(check_recent, context, *ids, options["scratch_dir"])
@@ -109,8 +123,8 @@ def run_backup(options: dict[str, Any]) -> None:
 
 
 def _check_archive(
-    result: dict[str, Any], check: Callable[[], tuple[str, str]], limit_s: float
-) -> dict[str, Any]:
+    result: BackupResult, check: Callable[[], tuple[ArchiveVerdict, str]], limit_s: float
+) -> BackupResult:
     """Return `result` with the verdict of `check`. After `limit_s`, report it and exit instead."""
     late = _with_verdict(result, "Incomplete", "the check ran out of time; increase the timeout")
     if limit_s <= 0:
@@ -128,8 +142,8 @@ def _check_archive(
         timer.cancel()
 
 
-def _with_verdict(result: dict[str, Any], verdict: str, detail: str) -> dict[str, Any]:
-    return result | {"archive": verdict, "archive_detail": detail[:ARCHIVE_DETAIL_CHARS_MAX]}
+def _with_verdict(result: BackupResult, verdict: ArchiveVerdict, detail: str) -> BackupResult:
+    return replace(result, archive=verdict, archive_detail=detail[:ARCHIVE_DETAIL_CHARS_MAX])
 
 
 def run_list_backups(options: dict[str, Any]) -> None:
@@ -149,44 +163,44 @@ def run_list_backups(options: dict[str, Any]) -> None:
 def run_find_cluster(options: dict[str, Any]) -> None:
     """Run `faunadb find-cluster` and exit."""
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> SearchResult:
         keyless = _open_store({**options, "encryption_key_dir": None})
         namesakes = find_namesakes(keyless, options["cluster"])
         if not namesakes.timelines:
-            return {"state": "absent"}
+            return SearchResult("absent")
         found = describe_namesakes(namesakes)
         if not options["for_restore"]:
-            return {"state": "found", "detail": found}
+            return SearchResult("found", found)
         if active := find_active(keyless, namesakes, options["watch"]):
-            return {"state": "archiving", "detail": f"{found}; {active.folder} is still archiving"}
+            return SearchResult("archiving", f"{found}; {active.folder} is still archiving")
         try:
             query = RestoreQuery(options["cluster"], accept_data_loss=True)
             point = _select_readable(context, namesakes, query)
-            return {"state": "restorable", "detail": found, "source": _as_source(context, point)}
+            return SearchResult("restorable", found, _as_source(context, point))
         except (TargetUnreachable, Corrupt) as error:
-            return {"state": "failed", "detail": f"{found}, but cannot restore it: {error.detail}"}
+            return SearchResult("failed", f"{found}, but cannot restore it: {error.detail}")
 
     _run("find-cluster", options, work)
 
 
-def _as_source(context: BackupContext, point: RestorePoint) -> dict[str, Any]:
+def _as_source(context: BackupContext, point: RestorePoint) -> FoundSource:
     """Return `point` as `status.bootstrapSource`. Raises `TargetUnreachable` or `Corrupt`."""
     objects, found = Subfolder(context.objects, point.subfolder), point.manifest
     plan = replay.make_plan(objects, found, point.target)
     end = replay.predict_end(plan, objects, context.progress)
-    return {
-        "clusterID": found.cluster_id,
-        "backupID": found.backup_id,
-        "index": end.index,
-        "time": replay.format_time(end.last_ts),
-        "subfolder": point.subfolder,
-    }
+    return FoundSource(
+        cluster_id=found.cluster_id,
+        backup_id=found.backup_id,
+        index=end.index,
+        time=replay.format_time(end.last_ts),
+        subfolder=point.subfolder,
+    )
 
 
 def run_verify(options: dict[str, Any]) -> None:
     """Run `faunadb verify` and exit."""
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> BackupResult:
         manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
         try:
@@ -196,13 +210,13 @@ def run_verify(options: dict[str, Any]) -> None:
                 verify.record_damaged_part(context.objects, manifest)
             raise
         if not options["restore"] or options["skip_archive"]:
-            return backup_result(manifest, mode)
+            return BackupResult.of(manifest, mode)
         found = verify_archive(context, manifest, options["scratch_dir"])
         if problems := found.pop("problems"):
             advice = "take a new backup; `faunadb list-backups` shows the recoverable times"
             intact = f"backup {manifest.backup_id} itself passed the test restore"
             raise Corrupt("archive", "; ".join([*problems, intact, advice]))
-        return backup_result(manifest, mode) | found
+        return replace(BackupResult.of(manifest, mode), **found)
 
     _run("verify", options, work)
 
@@ -210,10 +224,10 @@ def run_verify(options: dict[str, Any]) -> None:
 def run_delete_backup(options: dict[str, Any]) -> None:
     """Run `faunadb delete-backup` and exit."""
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> DeletionResult:
         cluster_id, backup_id = options["cluster_id"], options["backup_id"]
         removed = verify.discard(context.objects, cluster_id, backup_id)
-        return {"cluster_id": cluster_id, "backup_id": backup_id, "objects_removed": removed}
+        return DeletionResult(cluster_id, backup_id, removed)
 
     _run("delete-backup", options, work)
 
@@ -224,7 +238,7 @@ def run_prune_backups(options: dict[str, Any]) -> None:
     if not CLUSTER_FOLDER.fullmatch(folder):
         fail(USAGE, "usage", f"{folder!r} is not a cluster ID as `list-backups` shows it")
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> PruneResult:
         after_us = time.time_ns() // 1000 - options["min_idle"] * 1_000_000
         dry_run = not options["accept_data_loss"]
         return prune(context.objects, folder, active_after_us=after_us, dry_run=dry_run)
@@ -236,7 +250,7 @@ def run_restore(options: dict[str, Any]) -> None:
     """Run `faunadb restore` and exit."""
     options["target"] = _parse_target(options)
 
-    def work(context: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> DryRunResult | RestoredResult:
         if options["dry_run"]:
             return _dry_run(context, options)
         return _restore(context, options)
@@ -354,7 +368,7 @@ def _source_fields(point: RestorePoint) -> dict[str, Any]:
         "from_incarnation": point.manifest.incarnation,
         "backup_id": point.manifest.backup_id,
         "subfolder": point.subfolder,
-        "warnings": list(point.warnings),
+        "warnings": point.warnings,
     }
 
 
@@ -392,7 +406,7 @@ def _restore_options(
     return restore_options, fields
 
 
-def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
+def _restore(context: BackupContext, options: dict[str, Any]) -> RestoredResult:
     options["data_dir"].mkdir(parents=True, exist_ok=True)
     files = DirectoryFiles(options["data_dir"])
     try:
@@ -418,12 +432,12 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
         restored = restorer.run(
             manifest, base, lambda kv: replay.apply(plan, objects, kv, context.progress)
         )
-        return fields | _restore_result(restored)
+        return replace(_restore_result(restored), **fields)
     finally:
         files.close()
 
 
-def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
+def _dry_run(context: BackupContext, options: dict[str, Any]) -> DryRunResult:
     """Return the point that a restore would reach, ignoring the data directory.
 
     Reads every object that the restore needs, because the operator stops the members after a dry
@@ -434,40 +448,40 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     manifest = selected.manifest
     plan = replay.make_plan(objects, manifest, selected.target)
     point = replay.predict_end(plan, objects, context.progress)
-    return {
-        "dry_run": True,
+    return DryRunResult(
+        dry_run=True,
         **_source_fields(selected),
-        "cluster_id": options["cluster_id"],
-        "incarnation": options["incarnation"],
-        "member_id": options["member_id"],
-        "target_index": selected.target.index,
-        "index": point.index,
-        "term": point.term,
-        "txn_ts": point.last_ts,
-        "documents": sum(manifest.documents.values()),
-        "size_bytes": manifest.size_bytes(),
-        "expected_state_hash": manifest.state_hash if point.index == manifest.index else None,
-        "lost_after_index": point.index,
-        "lost_after_ts": point.last_ts,
-    }
+        cluster_id=options["cluster_id"],
+        incarnation=options["incarnation"],
+        member_id=options["member_id"],
+        target_index=selected.target.index,
+        index=point.index,
+        term=point.term,
+        txn_ts=point.last_ts,
+        documents=sum(manifest.documents.values()),
+        size_bytes=manifest.size_bytes(),
+        expected_state_hash=manifest.state_hash if point.index == manifest.index else None,
+        lost_after_index=point.index,
+        lost_after_ts=point.last_ts,
+    )
 
 
-def _restore_result(restored: RestoreResult) -> dict[str, Any]:
-    return {
-        "from_cluster_id": restored.options.from_cluster_id,
-        "backup_id": restored.options.backup_id,
-        "cluster_id": restored.options.cluster_id.hex(),
-        "incarnation": restored.options.incarnation,
-        "member_id": restored.options.member_id,
-        "nonce": restored.nonce.hex(),
-        "index": restored.index,
-        "term": restored.term,
-        "txn_ts": restored.txn_ts,
-        "ts_ceiling": restored.ceiling,
-        "state_hash": restored.state_hash,
-        "expected_state_hash": restored.expected_state_hash,
-        "lost_after_index": restored.index,
-    }
+def _restore_result(restored: RestoreResult) -> RestoredResult:
+    return RestoredResult(
+        from_cluster_id=restored.options.from_cluster_id,
+        backup_id=restored.options.backup_id,
+        cluster_id=restored.options.cluster_id.hex(),
+        incarnation=restored.options.incarnation,
+        member_id=restored.options.member_id,
+        nonce=restored.nonce.hex(),
+        index=restored.index,
+        term=restored.term,
+        txn_ts=restored.txn_ts,
+        ts_ceiling=restored.ceiling,
+        state_hash=restored.state_hash,
+        expected_state_hash=restored.expected_state_hash,
+        lost_after_index=restored.index,
+    )
 
 
 def _require_manifest(
@@ -486,15 +500,14 @@ def _require_manifest(
 def _run(
     command: str,
     options: dict[str, Any],
-    work: Callable[[BackupContext], dict[str, Any]],
-    report: Callable[[dict[str, Any]], None] = finish,
+    work: Callable[[BackupContext], Result],
+    report: Callable[[Result], None] = finish,
 ) -> None:
     """Run `work` with progress logging, map its errors to exit codes, and exit."""
     signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
     objects = _open_store(options)
     logger = Logger(options["log_format"], command)
     failure: tuple[int, str, str] | None = None
-    result: dict[str, Any] = {}
     try:
         with Progress(logger.event, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
             result = work(BackupContext(objects, progress, SystemRandom().bytes))

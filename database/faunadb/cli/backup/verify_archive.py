@@ -18,6 +18,7 @@ from faunadb.backup.manifest import Manifest
 from faunadb.backup.object_store import record_damage
 from faunadb.backup.restore import load_backup
 from faunadb.backup.verify import base_pairs, find_damaged_part, find_manifest, segment_damage
+from faunadb.cli.results import ArchiveVerdict
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Engine
 from faunadb.errors import Corrupt
@@ -68,7 +69,7 @@ def verify_archive(context: BackupContext, start: Manifest, scratch: Path | None
 
 def check_recent(
     context: BackupContext, cluster_id: str, backup_id: str, scratch: Path | None
-) -> tuple[str, str]:
+) -> tuple[ArchiveVerdict, str]:
     """Verify the archive that leads to a new backup, and return a verdict and its explanation.
 
     The verdict is Intact, Damaged or Incomplete. No error is raised, so the backup is unaffected.

@@ -10,6 +10,8 @@ import sys
 from pathlib import Path
 from typing import Any, NoReturn
 
+import msgspec
+
 from faunadb.errors import Corrupt
 
 USAGE = 64
@@ -18,15 +20,22 @@ IDENTITY_OR_CORRUPTION = 78
 TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container
 
 
+class Failure(msgspec.Struct, frozen=True):
+    """The last line of a process that fails. `reason` is a short code and `detail` a message."""
+
+    reason: str
+    detail: str
+
+
 def fail(code: int, reason: str, detail: str) -> NoReturn:
-    """Report an error and raise SystemExit. `reason` is a short code and `detail` a message."""
+    """Report a `Failure` and raise SystemExit."""
     _report(reason, detail)
     sys.exit(code)
 
 
-def finish(result: dict[str, Any]) -> None:
+def finish(result: msgspec.Struct | dict[str, Any]) -> None:
     """Write a command's result as JSON to standard output and to the termination message."""
-    line = json.dumps(result)
+    line = json.dumps(msgspec.to_builtins(result))
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
     if TERMINATION_MESSAGE.exists():
@@ -50,7 +59,7 @@ def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException
 
 
 def _report(reason: str, detail: str) -> None:
-    line = json.dumps({"reason": reason, "detail": detail})
+    line = json.dumps(msgspec.to_builtins(Failure(reason, detail)))
     sys.stderr.write(line + "\n")
     if TERMINATION_MESSAGE.exists():
         TERMINATION_MESSAGE.write_text(line)

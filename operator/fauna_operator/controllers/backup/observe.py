@@ -10,13 +10,14 @@ from collections.abc import Sequence
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.clients.lookups import active_restores, is_terminating
 from fauna_operator.controllers.backup.model import Observation
-from fauna_operator.controllers.job.observe import command_output, observe_job
+from fauna_operator.controllers.job.observe import DETAIL_CHARS_MAX, observe_job
 from fauna_operator.controllers.job.outcome import external_failure
 from fauna_operator.model import Job, names
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
 from fauna_operator.model.objects import Object
+from fauna_operator.model.results.failure import Failure
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import parse_cluster, tls_secret
 from fauna_operator.render.ownership import (
@@ -81,11 +82,10 @@ def describe_backup_failure(job: Object, pods: Sequence[Object]) -> str:
     reason = str(find_condition(job.get("status", {}), "Failed", "True").get("reason", ""))
     failures = [termination(pod) for pod in pods if termination(pod).get("exitCode")]
     last = failures[-1] if failures else {}
-    output = command_output(last.get("message", ""))
-    if last and "reason" not in output:  # The command ended before it could report one.
-        output = {"reason": last.get("reason"), "detail": f"exit code {last['exitCode']}"} | output
-    why = ": ".join(str(output[key]) for key in ("reason", "detail") if output.get(key))
-    why = external_failure(job, pods) or why
+    failure = Failure.from_message(last.get("message", ""), DETAIL_CHARS_MAX)
+    if last and not failure.reason:  # The command ended before it could report one.
+        failure = Failure(last.get("reason", ""), failure.detail or f"exit code {last['exitCode']}")
+    why = external_failure(job, pods) or str(failure)
     return f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason
 
 

@@ -39,6 +39,7 @@ from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
+from fauna_operator.model.results.jobs import BackupResult
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job
@@ -362,50 +363,49 @@ def record_outcome(view: View) -> RuleResult:
         return _wait_for_job(job, BackupPhase.RUNNING, f"{verb} the backup")
     if job.state == "Failed":
         return (_failed(view, job.message or job.reason),)
-    if "backup_id" not in job.result:
+    result = job.result(BackupResult)
+    if result.backup_id is None:
         return (_delete(job, "its result is no longer available; running it again"),)
-    return (_check_result(view, job),)
+    return (_check_result(view, job, result),)
 
 
-def _check_result(view: View, job: Job) -> PersistRecord:
+def _check_result(view: View, job: Job, result: BackupResult) -> PersistRecord:
     """Complete the backup if the result is for this backup and was verified as requested."""
-    record, requested, result = view.backup.record, view.backup.spec.verify, job.result
-    reported = (result.get("backup_id"), result.get("cluster_id"))
+    record, requested = view.backup.record, view.backup.spec.verify
+    reported = (result.backup_id, result.cluster_id)
     if reported != (record.backup_id, record.cluster_id):
         why = f"Job {job.name} reported a different backup: {reported[0]} of cluster {reported[1]}"
         return _failed(view, why)
-    if record.manifest_sha256 not in ("", result.get("manifest_sha256")):
+    if record.manifest_sha256 not in ("", result.manifest_sha256):
         why = f"the manifest at {record.uri} does not have the digest in the annotation"
         return _failed(view, f"{why} {names.RECORD}; the backup was replaced, so use another one")
-    verified = str(result.get("verified", "none")).capitalize()
+    verified = result.verified.capitalize()
     if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
         return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
-    stored = int(result.get("stored_bytes", 0))
     # The data of an earlier resource with this name keeps its time, and never passes as recent.
-    created = epoch(result["created"]) if "created" in result else view.now
+    created = epoch(result.created) if result.created else view.now
     existed = created < epoch(record.started_at) - CLOCK_SKEW_S_MAX
-    verdict = str(result.get("archive"))
     finished = msgspec.structs.replace(
         record,
         attempts=job.failed + 1,
         started_at=iso(created) if existed else record.started_at,
         completed_at=iso(created if existed else view.now),
-        incarnation=int(result.get("incarnation", record.incarnation)),
-        member=str(result.get("member", "")),
-        snapshot_index=int(result.get("index", 0)),
-        snapshot_term=int(result.get("term", 0)),
-        snapshot_time=iso(txn_ts / 1e6) if (txn_ts := int(result.get("txn_ts", 0))) else "",
-        size_bytes=int(result.get("size_bytes", 0)),
-        stored_bytes=stored,
-        size=format_size(stored),
-        parts=int(result.get("parts", 0)),
-        document_count=int(result.get("documents", 0)),
-        state_hash=str(result.get("state_hash", "")),
-        manifest_sha256=str(result.get("manifest_sha256", "")),
+        incarnation=result.incarnation or record.incarnation,
+        member=result.member,
+        snapshot_index=result.index,
+        snapshot_term=result.term,
+        snapshot_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
+        size_bytes=result.size_bytes,
+        stored_bytes=result.stored_bytes,
+        size=format_size(result.stored_bytes),
+        parts=result.parts,
+        document_count=result.documents,
+        state_hash=result.state_hash,
+        manifest_sha256=result.manifest_sha256,
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
-        archive_check=verdict if verdict in ARCHIVE_VERDICTS else "",
-        archive_check_message=truncated(str(result.get("archive_detail", ""))),
+        archive_check=result.archive if result.archive in ARCHIVE_VERDICTS else "",
+        archive_check_message=truncated(result.archive_detail),
     )
     return PersistRecord(
         finished, f"complete {record.backup_id} at index {finished.snapshot_index}"

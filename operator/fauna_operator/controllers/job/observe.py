@@ -1,7 +1,6 @@
 """The observation of a Job, for every controller that runs one."""
 
 from collections.abc import Callable, Sequence
-from typing import Any
 
 import msgspec
 
@@ -18,7 +17,10 @@ from fauna_operator.model import Job, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import termination
 from fauna_operator.model.objects import Object
+from fauna_operator.model.results.failure import Failure, last_line
 from fauna_operator.render.ownership import belongs_to_cluster
+
+DETAIL_CHARS_MAX = 500  # of a last line that is not a `Failure`
 
 # Returns the message of a failed Job, given the Job and its own pods, oldest first.
 DescribeFailure = Callable[[Object, Sequence[Object]], str]
@@ -28,8 +30,9 @@ def describe_failure(job: Object, pods: Sequence[Object]) -> str:
     """Return the error of the last pod that exited, or else that of the Job's condition."""
     message = str(find_condition(job.get("status", {}), "Failed", "True").get("message", ""))
     exits = [ended for pod in pods if (ended := termination(pod))]
-    if exits and (output := command_output(exits[-1].get("message", ""))):
-        message = ": ".join(str(output[key]) for key in ("reason", "detail") if output.get(key))
+    if exits:
+        failure = Failure.from_message(exits[-1].get("message", ""), DETAIL_CHARS_MAX)
+        message = str(failure) or message
     return external_failure(job, pods) or message
 
 
@@ -78,14 +81,5 @@ def parse_job(
         message=describe(job, job_pods(job, pods)) if state == "Failed" else "",
         failed=int(status.get("failed", 0)),
         deleting="deletionTimestamp" in metadata,
-        result=command_output(success_message(job, pods) or ""),
+        output=last_line(success_message(job, pods) or ""),
     )
-
-
-def command_output(message: str) -> dict[str, Any]:
-    """Return the final JSON line of a termination message, or {} if the message is empty."""
-    line = message.strip().rpartition("\n")[2]
-    try:
-        return msgspec.json.decode(line, type=dict[str, Any])
-    except msgspec.DecodeError:
-        return {"detail": line[:500]} if line else {}

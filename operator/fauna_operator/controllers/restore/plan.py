@@ -41,6 +41,7 @@ from fauna_operator.model.restores import (
     RestoreStatus,
     updated_restore_status,
 )
+from fauna_operator.model.results.jobs import ValidationResult
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.customize import supersedes, template_error
 from fauna_operator.render.ownership import conflict_message
@@ -216,26 +217,26 @@ def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, 
     The Job reports no index for a time that the archive reaches. That time remains the target,
     because its log entry can also hold later transactions.
     """
-    result = job.result
-    if not result.get("backup_id"):
+    result = job.result(ValidationResult)
+    if not (result.backup_id and result.from_cluster_id and result.index):
         why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
         return _update_status(request, now, phase=RestorePhase.FAILED, message=why)
-    keeps_time = request.target_time not in ("", LATEST) and not result.get("target_index")
-    storage = source.storage.below(result.get("subfolder", ""))
+    keeps_time = request.target_time not in ("", LATEST) and not result.target_index
+    storage = source.storage.below(result.subfolder)
     selected = ExternalBackup(
         storage,
-        result["from_cluster_id"],
-        result["backup_id"],
+        result.from_cluster_id,
+        result.backup_id,
         manifest_sha256=source.manifest_sha256,
     )
     return _update_status(
         request,
         now,
-        message=f"selected backup {selected.backup_id} and entry {result['index']}",
+        message=f"selected backup {selected.backup_id} and entry {result.index}",
         source=selected,
-        target_index=0 if keeps_time else int(result["index"]),
-        restored_time=iso(result["txn_ts"] / 1e6) if result.get("txn_ts") else "",
-        warnings=tuple(result.get("warnings", ())),
+        target_index=0 if keeps_time else result.index,
+        restored_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
+        warnings=result.warnings,
     )
 
 
@@ -366,10 +367,11 @@ def _missing_consent(request: RestoreRequest, observed: Observation, job: Job, n
     implies_latest = not (request.target_time or request.target_index or source.backup_id)
     if request.target_time != LATEST and not implies_latest:
         return ""
+    result = job.result(ValidationResult)
     for status in observed.cluster_statuses:
-        is_source = status.get("clusterID") == job.result.get("from_cluster_id")
+        is_source = status.get("clusterID") == result.from_cluster_id
         if is_source and _is_ahead_of_archive(status, now):
-            last = iso(job.result.get("txn_ts", 0) / 1e6)
+            last = iso(result.txn_ts / 1e6)
             return (
                 "the source cluster is running but its log is not being archived, so its writes "
                 f"after {last} would be left out; correct its ArchiveHealthy condition, or add "
@@ -388,7 +390,8 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         return _store_selection(request, source, job, now)
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
-    index, micros = int(job.result.get("index", 0)), int(job.result.get("txn_ts", 0))
+    result = job.result(ValidationResult)
+    index, micros = result.index, result.txn_ts
     loss = request.possible_loss(micros, now)
     return _update_status(
         request,
@@ -397,7 +400,6 @@ def _after_validation(request: RestoreRequest, observed: Observation, job: Job, 
         message=f"entry {index} would be restored; {loss or 'nothing'} would be lost",
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
-        state_hash=str(job.result.get("state_hash", "")),
         possible_data_loss=loss,
     )
 

@@ -23,6 +23,7 @@ from faunadb.backup.restore_point import RestoreQuery, select
 from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.verify import base_pairs, discard, find_manifest, missing_part, read_back
 from faunadb.cli.backup.namesakes import find_namesakes
+from faunadb.cli.results import BackupResult
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace import keys
@@ -83,6 +84,10 @@ def options(
     )
 
 
+def back_up(options: BackupOptions, context: BackupContext) -> BackupResult:
+    return BackupResult.of(make_backup(options, context), options.verify)
+
+
 def stored_keys(objects: ObjectStore) -> set[str]:
     return {each.key for each in objects.list(CLUSTER_ID)}
 
@@ -91,12 +96,12 @@ def stored_keys(objects: ObjectStore) -> set[str]:
 def test_backup_contains_the_state(copy: Path, tmp_path: Path, verify: Verify) -> None:
     """It holds every pair except the state metadata, which the manifest and result report."""
     objects = FolderObjectStore(tmp_path / "store")
-    result = make_backup(options(copy, tmp_path, verify), context(objects))
+    result = back_up(options(copy, tmp_path, verify), context(objects))
     manifest = find_manifest(objects, CLUSTER_ID, "b1")
 
     assert manifest is not None
     assert PAIRS == [p for pairs in base_pairs(objects, manifest, no_progress()) for p in pairs]
-    assert RECORD.state_hash.hex() == manifest.state_hash == result["state_hash"]
+    assert RECORD.state_hash.hex() == manifest.state_hash == result.state_hash
     assert (*RECORD.applied, RECORD.last_ts, RECORD.ceiling, RECORD.open_for_clients) == (
         manifest.term,
         manifest.index,
@@ -105,7 +110,7 @@ def test_backup_contains_the_state(copy: Path, tmp_path: Path, verify: Verify) -
         manifest.open_for_clients,
     )
     assert {"1024": 399} == manifest.documents  # one of 400 was deleted
-    assert (399, verify, len(PAIRS)) == (result["documents"], result["verified"], manifest.pairs)
+    assert (399, verify, len(PAIRS)) == (result.documents, result.verified, manifest.pairs)
     assert stored_keys(objects) == {
         f"{FOLDER}/manifest.json",
         *(f"{FOLDER}/{part.name}" for part in manifest.parts),
@@ -115,8 +120,8 @@ def test_backup_contains_the_state(copy: Path, tmp_path: Path, verify: Verify) -
 
 def test_backup_is_split_into_parts(copy: Path, tmp_path: Path) -> None:
     objects = FolderObjectStore(tmp_path / "store")
-    result = make_backup(options(copy, tmp_path), context(objects))
-    assert 2 == result["parts"]  # documents, requests
+    result = back_up(options(copy, tmp_path), context(objects))
+    assert 2 == result.parts  # documents, requests
 
 
 def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: Path) -> None:
@@ -136,21 +141,21 @@ def test_backup_killed_at_any_write_is_completed_by_retry(copy: Path, tmp_path: 
             complete = find_manifest(objects, CLUSTER_ID, "b1") is not None
             assert complete == (not killed or f"{FOLDER}/manifest.json" in stored_keys(objects))
             retry = options(copy, tmp_path / "scratch")
-            result = make_backup(retry, context(objects))
+            result = back_up(retry, context(objects))
             assert isinstance(retry.source, FileSnapshotSource)
             assert (0 if complete else 1) == retry.source.fetches
             manifest = find_manifest(objects, CLUSTER_ID, "b1")
             assert manifest is not None
             read_back(objects, manifest, no_progress())
-            assert RECORD.state_hash.hex() == result["state_hash"]
+            assert RECORD.state_hash.hex() == result.state_hash
     assert not killed, "the loop did not reach the last write"
 
 
 def test_parts_of_an_earlier_attempt_are_deleted(copy: Path, tmp_path: Path) -> None:
     objects = FolderObjectStore(tmp_path / "store")
     objects.put(f"{FOLDER}/data-00009.zst", b"of a larger attempt")
-    result = make_backup(options(copy, tmp_path), context(objects))
-    assert 1 + result["parts"] == len(stored_keys(objects))
+    result = back_up(options(copy, tmp_path), context(objects))
+    assert 1 + result.parts == len(stored_keys(objects))
 
 
 def test_run_fails_if_a_concurrent_run_deleted_its_parts(copy: Path, tmp_path: Path) -> None:
@@ -234,10 +239,10 @@ def test_missing_or_truncated_part_is_found_from_the_listing(copy: Path, tmp_pat
 def test_complete_backup_is_never_rewritten(copy: Path, tmp_path: Path) -> None:
     """Repeating the command verifies the backup and returns the same result."""
     objects = FolderObjectStore(tmp_path / "store")
-    first = make_backup(options(copy, tmp_path), context(objects))
+    first = back_up(options(copy, tmp_path), context(objects))
     times = {p: p.stat().st_mtime_ns for p in (tmp_path / "store").rglob("*") if p.is_file()}
     retry = options(copy, tmp_path)
-    second = make_backup(retry, context(objects))
+    second = back_up(retry, context(objects))
 
     assert first == second
     assert times == {p: p.stat().st_mtime_ns for p in times}
@@ -371,7 +376,7 @@ def test_reported_digest_is_that_of_the_stored_manifest(copy: Path, tmp_path: Pa
     objects = FolderObjectStore(tmp_path / "store")
 
     for _ in range(2):
-        digest = make_backup(options(copy, tmp_path), context(objects))["manifest_sha256"]
+        digest = back_up(options(copy, tmp_path), context(objects)).manifest_sha256
         assert find_manifest(objects, CLUSTER_ID, "b1", digest) is not None
 
 

@@ -8,15 +8,20 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
 from faunadb.backup.archive_format import Range, gap_key
+from faunadb.backup.manifest import Manifest
 from faunadb.backup.object_store import FolderObjectStore, StoreFailed, Subfolder
+from faunadb.backup.verify import find_manifest
 from faunadb.cli.backup.run import _check_archive
 from faunadb.cli.main import commands
+from faunadb.cli.results import BackupResult
 from support.backup import CLUSTER_ID
 from support.backup.history import History, minute
+from support.job_results import example
 
 
 @pytest.fixture
@@ -238,9 +243,9 @@ def test_verification_finds_an_archive_with_another_history(
 def back_up(tmp_path: Path, orders: History, monkeypatch: pytest.MonkeyPatch) -> Result:
     """Run `faunadb backup` with a check of the archive. `orders` stands in for the members."""
 
-    def make_backup(*_: object) -> dict[str, str]:
+    def make_backup(*_: object) -> Manifest | None:
         orders.backup("new", 20)
-        return {"backup_id": "new"}
+        return find_manifest(orders.objects, CLUSTER_ID, "new")
 
     monkeypatch.setattr("faunadb.cli.backup.run.make_backup", make_backup)
     source = ("--members=m1:1", f"--tls-dir={tmp_path}", f"--cluster-id={CLUSTER_ID}")
@@ -279,7 +284,8 @@ def test_blocked_archive_check_reports_the_backup_and_exits_with_0(
     exit_ = Mock(side_effect=lambda _: exited.set())
     monkeypatch.setattr("os._exit", exit_)
 
-    _check_archive({"backup_id": "new"}, lambda: (str(exited.wait(60)), ""), 0.001)
+    taken = msgspec.convert(example("backup", backup_id="new"), BackupResult)
+    _check_archive(taken, lambda: (str(exited.wait(60)), ""), 0.001)
 
     exit_.assert_called_once_with(0)
     reported = json.loads(capsys.readouterr().out)

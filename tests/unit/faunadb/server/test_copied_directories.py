@@ -107,4 +107,4 @@ def test_quorum_recovery_refuses_a_damaged_state(restored: Path) -> None:
 def test_inspection_reports_a_lost_checkpoint_record(restored: Path) -> None:
     (restored / "CHECKPOINT").write_bytes(bytes(100))
 
-    assert "corrupt" == summarize_directory(restored)["state"]
+    assert "corrupt" == summarize_directory(restored).state

@@ -6,7 +6,6 @@ status, so an identity, date or certificate that cannot be parsed is treated as 
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
 
 import msgspec
 
@@ -28,6 +27,7 @@ from fauna_operator.model.containers import container_spec, container_status, wa
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import ConditionType
 from fauna_operator.model.objects import Object, decimal, secret_data
+from fauna_operator.model.results.failure import Failure
 from fauna_operator.model.root_secrets import RootSecret, RootSecretState, stored_root_secrets
 from fauna_operator.render import decode_identity
 from fauna_operator.render.ownership import is_part_of, member_id
@@ -98,12 +98,8 @@ def _last_termination(status: Object, container: Object) -> Object:
 
 def _exit_reason(message: str) -> tuple[str, str]:
     """Return the reason and detail from the JSON line that a member writes on a fatal exit."""
-    line = message.strip().rpartition("\n")[2]
-    try:
-        fields = msgspec.json.decode(line, type=dict[str, Any]) if line else {}
-    except msgspec.DecodeError:
-        return "", line[:200]
-    return str(fields.get("reason", "")), str(fields.get("detail", ""))
+    failure = Failure.from_message(message, chars_max=200)
+    return failure.reason, failure.detail
 
 
 def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:

@@ -18,8 +18,6 @@ Invariants:
 
 from collections.abc import Sequence
 
-import msgspec
-
 from fauna_operator.controllers.cluster.plan.fencing import stop_pod
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
@@ -37,6 +35,7 @@ from fauna_operator.model import (
 from fauna_operator.model.actions import Event
 from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.identity import IdentityMismatch, merge
+from fauna_operator.model.results.jobs import InspectionResult
 from fauna_operator.render import pvc_annotations
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.inspection import inspection_job
@@ -46,24 +45,6 @@ WAY_FORWARD = (
     "To continue, list the cluster ID or the PVC UID of the volumes that must not be used in "
     "spec.bootstrap.discardVolumes, which quarantines them, or choose another cluster name"
 )
-
-
-class Inspection(msgspec.Struct, frozen=True):
-    """The result of `faunadb inspect --summary` for one volume."""
-
-    state: str = "unreadable"  # "member", "empty" or "corrupt"
-    cluster_id: str = ""
-    member_id: int = 0
-    incarnation: int = 0
-    incarnation_salt: str = ""
-    last_term: int = 0
-    last_index: int = 0
-    highest_member_id: int = 0
-
-    @property
-    def position(self) -> tuple[int, int, int]:
-        """Return the key that orders volumes by how complete they are."""
-        return self.incarnation, self.last_term, self.last_index
 
 
 def adopt_volumes(view: View) -> Outcome:
@@ -260,9 +241,9 @@ def _job(view: View, pvc: Pvc) -> Job | None:
     return next((job for job in view.observed.jobs if job.name == name), None)
 
 
-def _inspection(view: View, pvc: Pvc) -> Inspection:
+def _inspection(view: View, pvc: Pvc) -> InspectionResult:
     job = _job(view, pvc)
-    return msgspec.convert(job.result if job is not None else {}, Inspection)
+    return job.result(InspectionResult) if job is not None else InspectionResult()
 
 
 def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
@@ -278,7 +259,7 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
             return Outcome.stop(
                 Reason.ADOPTING, f"Job {job.name} is inspecting the copy {pvc.name}"
             )
-        if job.state == "Complete" and not job.result:
+        if job.state == "Complete" and not job.output:
             why = "its result is no longer available"
             return Outcome((Delete("Job", job.name, job.uid, job.resource_version, why),))
         if job.state == "Failed":  # unknown is not empty: this volume may be the most complete
@@ -290,7 +271,7 @@ def _inspect(view: View, volumes: Sequence[Pvc]) -> Outcome:
     return NOTHING
 
 
-def _conflict(view: View, found: dict[Pvc, Inspection]) -> str:
+def _conflict(view: View, found: dict[Pvc, InspectionResult]) -> str:
     """Return why the volumes cannot be compared with each other, or "" if they can."""
     for pvc, each in found.items():
         if each.member_id != pvc.member_id:
@@ -319,7 +300,7 @@ def _conflict(view: View, found: dict[Pvc, Inspection]) -> str:
     return ""
 
 
-def _next_incarnation(view: View, pvc: Pvc, found: Inspection) -> ClusterIdentity:
+def _next_incarnation(view: View, pvc: Pvc, found: InspectionResult) -> ClusterIdentity:
     """Return the identity that the copy `pvc` starts, above everything known of its cluster."""
     observed = view.observed
     stored = (observed.status_identity, *(each.identity for each in observed.inventory.pvcs))

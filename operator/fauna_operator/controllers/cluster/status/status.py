@@ -28,6 +28,7 @@ from fauna_operator.model.desired import quantity
 from fauna_operator.model.enums import ARCHIVE_CONDITIONS, ClusterPhase, ConditionType, Reason
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.names import CLUSTER, COMPONENT
+from fauna_operator.model.results.jobs import RestoreResult
 from fauna_operator.render import template_hash
 
 Status = dict[str, Any]
@@ -117,16 +118,15 @@ def _restore_fields(desired: Desired, observed: Observed) -> Status:
         active = observed.restore_requests[0]
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
     pvc_uids = {pvc.uid for pvc in observed.inventory.pvcs if pvc.cluster_uid == desired.uid}
-    results = [j.result for j in observed.jobs if j.pvc_uid in pvc_uids and "index" in j.result]
-    if results:
-        keys = (
-            ("index", "index"),
-            ("term", "term"),
-            ("state_hash", "stateHash"),
-            ("from_cluster_id", "clusterID"),
-            ("backup_id", "backupID"),
-        )
-        fields["restored"] = {name: results[0][key] for key, name in keys if key in results[0]}
+    results = (job.result(RestoreResult) for job in observed.jobs if job.pvc_uid in pvc_uids)
+    if result := next((each for each in results if each.index), None):
+        fields["restored"] = {
+            "index": result.index,
+            "term": result.term,
+            "stateHash": result.state_hash,
+            "clusterID": result.from_cluster_id,
+            "backupID": result.backup_id,
+        }
     elif "restored" in observed.status:
         fields["restored"] = observed.status["restored"]
     return fields

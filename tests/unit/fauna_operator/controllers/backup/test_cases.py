@@ -94,5 +94,6 @@ def build_job(name: str, given: dict[str, Any] | None) -> Job | None:
         return None
     overrides = dict(given)
     if "result" in given:
-        overrides["result"] = {**result("one-c4abb398", "checksum"), **given["result"]}
+        reported = result("one-c4abb398", "checksum") | overrides.pop("result")
+        overrides["output"] = msgspec.json.encode(reported).decode()
     return msgspec.convert({"name": name, "uid": "j1", "resource_version": "1", **overrides}, Job)

@@ -11,6 +11,7 @@ from fauna_operator.controllers.job.observe import parse_job
 from fauna_operator.controllers.job.outcome import cleanup
 from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.model import names
+from fauna_operator.model.results.jobs import BackupResult, RestoreResult
 from support.k8s.fake_jobs import BackupEnvironment
 
 Object = dict[str, Any]
@@ -70,8 +71,8 @@ def outcomes(job: Object, pods: list[Object]) -> set[tuple[str, int | None]]:
     """Return the state and the result's index, as the backup and restore controllers see them."""
     backup, restore = parse_job(job, pods, describe_backup_failure), parse_job(job, pods)
     return {
-        (backup.state, backup.result.get("index")),
-        (restore.state, restore.result.get("index")),
+        (backup.state, backup.result(BackupResult).index or None),
+        (restore.state, restore.result(RestoreResult).index or None),
     }
 
 

@@ -1,6 +1,7 @@
 """Tests that every pod that reads or writes backup data gets the keys and the recorded digest."""
 
 import asyncio
+import json
 from pathlib import Path
 from typing import Any
 
@@ -95,7 +96,7 @@ def created_objects(spec: dict[str, Any], observed: restore_plan.Observation) ->
             created.append(step.create)
             if step.create["kind"] != "Job":
                 break
-            job = Job("validate", "j", "1", "u1", state="Complete", result=result)
+            job = Job("validate", "j", "1", "u1", state="Complete", output=json.dumps(result))
             observed = msgspec.structs.replace(observed, validation_job=job)
     return created
 

@@ -1,6 +1,7 @@
 """Scenario tests of restores without IDs, the base backup, and the restore after a total loss."""
 
 import asyncio
+import json
 from collections.abc import Callable
 from typing import Any
 from unittest.mock import AsyncMock, Mock
@@ -410,7 +411,7 @@ def test_latest_needs_consent_while_the_running_source_is_not_archived(
     request = RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": status})
     kube = Mock(get=AsyncMock(return_value=None), find=AsyncMock(return_value=[source]))
     result = {"from_cluster_id": "a" * 32, "backup_id": "b1", "index": 7, "txn_ts": 1}
-    job = Job("back-validate", "j", "1", "r1", state="Complete", result=result)
+    job = Job("back-validate", "j", "1", "r1", state="Complete", output=json.dumps(result))
     observed = replace(asyncio.run(observe(kube, request, DEFAULT_POLICY)), validation_job=job)
 
     step = plan_restore(request, observed, epoch(LONG_AGO) + 600, DEFAULT_POLICY)

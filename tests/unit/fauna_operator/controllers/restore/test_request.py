@@ -3,6 +3,7 @@
 The planner covers the phases before the cluster controller takes over the restore.
 """
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -90,7 +91,12 @@ CREATING = {"phase": "Creating", "source": EXTERNAL["external"]}
 READY = [{"type": "Ready", "status": "True"}]
 STUCK = [{"type": "Ready", "status": "False", "reason": "RestoreFailed", "message": "Job: bad"}]
 VALIDATION_JOB = Job(
-    "back-validate", "j", "1", "r1", state="Complete", result={"index": 7, "txn_ts": 1_000_000}
+    "back-validate",
+    "j",
+    "1",
+    "r1",
+    state="Complete",
+    output=json.dumps({"index": 7, "txn_ts": 1_000_000}),
 )
 
 

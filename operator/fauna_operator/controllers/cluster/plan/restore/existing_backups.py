@@ -10,14 +10,13 @@ Invariant: the cluster starts empty only if the Job has reported that there is n
 or if the spec does not ask for a check.
 """
 
-import msgspec
-
 from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import Create, Delete, Job, names
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import ConditionType, Reason
 from fauna_operator.model.identity import BootstrapSource
+from fauna_operator.model.results.jobs import SearchResult
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.ownership import conflict_message
 from fauna_operator.render.restores import backup_check_job, spec_version
@@ -65,16 +64,17 @@ def initial_data(view: View) -> BootstrapSource | Outcome | None:
 
 
 def _result(view: View, job: Job) -> BootstrapSource | Outcome | None:
-    state = "failed" if job.state == "Failed" else job.result.get("state")
+    result = job.result(SearchResult)
+    state = "failed" if job.state == "Failed" else result.state
     if state == "absent":
         return None
-    if state == "restorable":
-        return msgspec.convert(job.result["source"], BootstrapSource)
+    if state == "restorable" and result.source is not None:
+        return result.source
     if state not in OBSTACLES:
         return _delete(view, job, "its result is no longer available")
     storage, (reason, advice) = view.desired.spec.backup.storage, OBSTACLES[state]
     assert storage is not None, "there is no Job without a store"
-    detail = job.result.get("detail") or f"the store could not be checked: {job.message}"
+    detail = result.detail or f"the store could not be checked: {job.message}"
     return Outcome.stop(reason, f"{storage.location}: {detail}. {advice}; {OTHER_CHOICES}")
 
 

@@ -41,6 +41,7 @@ from fauna_operator.model.restores import (
     ExternalBackup,
     RestoreRequest,
 )
+from fauna_operator.model.results.jobs import RestoreResult
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import (
     RestoreJobSpec,
@@ -208,13 +209,15 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     if job.state != "Complete":
         progress = job.progress(f"restoring the backup to {pvc.name}")
         return wait_for(view, request, progress, job.cause)
-    loss = request.possible_loss(int(job.result.get("txn_ts", 0)), view.now)
+    result = job.result(RestoreResult)
     reported = report(
         view,
         request,
         message="the backup has been restored to the volume",
-        **_result_fields(job),
-        possible_data_loss=loss,
+        restored_index=result.index,
+        restored_time=iso(result.txn_ts / 1e6) if result.txn_ts else "",
+        state_hash=result.state_hash,
+        possible_data_loss=request.possible_loss(result.txn_ts, view.now),
     )
     return Outcome((*reported.actions, _commit(view, request)))
 
@@ -227,16 +230,6 @@ def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
     size = new_volume_size(view.desired, view.observed)
     manifest = restore_pvc(view.desired, view.identity, member_id, size, restore=request.uid)
     return Outcome((Create(manifest),))
-
-
-def _result_fields(job: Job) -> dict[str, object]:
-    index = int(job.result.get("index", 0))
-    micros = int(job.result.get("txn_ts", 0))
-    return {
-        "restored_index": index,
-        "restored_time": iso(micros / 1e6) if micros else "",
-        "state_hash": str(job.result.get("state_hash", "")),
-    }
 
 
 def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Action | None]:

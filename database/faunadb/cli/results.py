@@ -1,0 +1,163 @@
+"""The results that commands print as JSON and write to the container's termination message.
+
+The operator and `kubectl fauna` decode them with types of their own, so a field cannot be renamed
+or removed. `tests/contracts/job_results.json` records an example of each, and both programs are
+tested against it. A field that is `UNSET` is left out. Timestamps are in Unix microseconds.
+"""
+
+from hashlib import sha256
+from typing import Literal
+
+from msgspec import UNSET, Struct, UnsetType, field
+
+from faunadb.backup.create import Verify
+from faunadb.backup.manifest import Manifest, encode_manifest
+
+ArchiveVerdict = Literal["Intact", "Damaged", "Incomplete"]
+
+
+class BackupResult(Struct, frozen=True):
+    """The result of `backup` and `verify`."""
+
+    backup_id: str
+    cluster_id: str
+    incarnation: int
+    member: str
+    created: str  # RFC 3339
+    term: int
+    index: int
+    txn_ts: int
+    size_bytes: int
+    stored_bytes: int
+    parts: int
+    documents: int
+    state_hash: str
+    manifest_sha256: str
+    verified: Verify
+    # From `backup --verify-archive-until`.
+    archive: ArchiveVerdict | UnsetType = UNSET
+    archive_detail: str | UnsetType = UNSET
+    # From `verify --restore`, unless it skips the archive.
+    backups_verified: int | UnsetType = UNSET
+    hashes_compared: int | UnsetType = UNSET
+
+    @classmethod
+    def of(cls, manifest: Manifest, verified: Verify) -> "BackupResult":
+        """Summarize a backup that has passed the verification `verified`."""
+        return cls(
+            backup_id=manifest.backup_id,
+            cluster_id=manifest.cluster_id,
+            incarnation=manifest.incarnation,
+            member=manifest.member,
+            created=manifest.created,
+            term=manifest.term,
+            index=manifest.index,
+            txn_ts=manifest.last_ts,
+            size_bytes=manifest.size_bytes(),
+            stored_bytes=manifest.stored_bytes(),
+            parts=len(manifest.parts),
+            documents=sum(manifest.documents.values()),
+            state_hash=manifest.state_hash,
+            manifest_sha256=sha256(encode_manifest(manifest)).hexdigest(),
+            verified=verified,
+        )
+
+
+class DeletionResult(Struct, frozen=True):
+    """The result of `delete-backup`."""
+
+    cluster_id: str
+    backup_id: str
+    objects_removed: int
+
+
+class PruneResult(Struct, frozen=True):
+    """The result of `prune-backups`."""
+
+    dry_run: bool  # must be first, because the plugin finds the result in the pod's log by it
+    folder: str
+    cluster: str  # "" if the data has no readable name
+    backups: int
+    objects: int
+    stored_bytes: int
+    last_active: str  # RFC 3339; "" if it is unknown
+
+
+class FoundSource(Struct, frozen=True):
+    """The latest restorable point of an earlier cluster, in the form of the operator's status."""
+
+    cluster_id: str = field(name="clusterID")
+    backup_id: str = field(name="backupID")
+    index: int
+    time: str  # RFC 3339
+    subfolder: str
+
+
+class SearchResult(Struct, frozen=True):
+    """The result of `find-cluster`. The last three states occur only with `--for-restore`."""
+
+    state: Literal["absent", "found", "archiving", "restorable", "failed"]
+    detail: str | UnsetType = UNSET  # unless it is absent
+    source: FoundSource | UnsetType = UNSET  # if it is restorable
+
+
+class DryRunResult(Struct, frozen=True):
+    """The result of `restore --dry-run`: the point that a restore would reach."""
+
+    dry_run: bool
+    from_cluster: str
+    from_cluster_id: str
+    from_incarnation: int
+    backup_id: str
+    subfolder: str
+    warnings: tuple[str, ...]
+    cluster_id: str
+    incarnation: int
+    member_id: int
+    target_index: int | None  # None if the target is a time, or the backup itself
+    index: int
+    term: int
+    txn_ts: int
+    documents: int
+    size_bytes: int
+    expected_state_hash: str | None  # None if log entries are replayed on top of the backup
+    lost_after_index: int
+    lost_after_ts: int
+
+
+class RestoredResult(Struct, frozen=True):
+    """The result of `restore`."""
+
+    from_cluster_id: str
+    backup_id: str
+    cluster_id: str
+    incarnation: int
+    member_id: int
+    nonce: str
+    index: int
+    term: int
+    txn_ts: int
+    ts_ceiling: int
+    state_hash: str
+    expected_state_hash: str
+    lost_after_index: int
+    # From the attempt that selected the backup from the catalog.
+    from_cluster: str | UnsetType = UNSET
+    from_incarnation: int | UnsetType = UNSET
+    subfolder: str | UnsetType = UNSET
+    warnings: tuple[str, ...] | UnsetType = UNSET
+
+
+class InspectionResult(Struct, frozen=True):
+    """The result of `inspect --summary`."""
+
+    state: Literal["member", "empty", "corrupt"]
+    # If the directory has a readable identity.
+    cluster_id: str | UnsetType = UNSET
+    member_id: int | UnsetType = UNSET
+    incarnation: int | UnsetType = UNSET
+    incarnation_salt: str | UnsetType = UNSET
+    # If its log and its checkpoint are intact as well.
+    last_term: int | UnsetType = UNSET
+    last_index: int | UnsetType = UNSET
+    highest_member_id: int | UnsetType = UNSET

@@ -1,0 +1,105 @@
+"""The results of the commands that succeed.
+
+Note: a result is untrusted, because the user chooses the image and can replace the Job. It is also
+lost with its pod. The defaults of a Job's result therefore describe one that is not available.
+"""
+
+from typing import Any, TypeVar
+
+import msgspec
+
+from fauna_operator.model.identity import BootstrapSource
+
+Result = TypeVar("Result", bound=msgspec.Struct)
+
+
+class BackupResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb backup` and `faunadb verify`."""
+
+    backup_id: str | None = None
+    cluster_id: str = ""
+    incarnation: int = 0
+    member: str = ""
+    created: str = ""  # RFC 3339
+    term: int = 0
+    index: int = 0
+    txn_ts: int = 0  # the last transaction, in Unix microseconds; 0 if there is none
+    size_bytes: int = 0
+    stored_bytes: int = 0
+    parts: int = 0
+    documents: int = 0
+    state_hash: str = ""
+    manifest_sha256: str = ""
+    verified: str = "none"  # the level that passed, in lower case
+    archive: str = ""  # the verdict on the log archive; "" if that was not to be checked
+    archive_detail: str = ""
+
+
+class ValidationResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb restore --dry-run`: the point that a restore would reach."""
+
+    from_cluster_id: str = ""
+    backup_id: str = ""
+    subfolder: str = ""
+    warnings: tuple[str, ...] = ()
+    target_index: int | None = None  # None if the target is a time, or the backup itself
+    index: int = 0
+    txn_ts: int = 0  # as in `BackupResult`
+
+
+class RestoreResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb restore`."""
+
+    from_cluster_id: str = ""
+    backup_id: str = ""
+    index: int = 0
+    term: int = 0
+    txn_ts: int = 0  # as in `BackupResult`
+    state_hash: str = ""
+
+
+class SearchResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb find-cluster`."""
+
+    state: str = ""  # "absent", "found", "archiving", "restorable" or "failed"
+    detail: str = ""
+    source: BootstrapSource | None = None  # if it is restorable
+
+
+class InspectionResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb inspect --summary` for one volume."""
+
+    state: str = "unreadable"  # "member", "empty" or "corrupt"
+    cluster_id: str = ""
+    member_id: int = 0
+    incarnation: int = 0
+    incarnation_salt: str = ""
+    last_term: int = 0
+    last_index: int = 0
+    highest_member_id: int = 0
+
+    @property
+    def position(self) -> tuple[int, int, int]:
+        """Return the key that orders volumes by how complete they are."""
+        return self.incarnation, self.last_term, self.last_index
+
+
+class PruneResult(msgspec.Struct, frozen=True):
+    """The result of `faunadb prune-backups`, which the plugin runs."""
+
+    cluster: str  # "namespace/name"; "" if the data has no readable name
+    backups: int
+    objects: int
+    stored_bytes: int
+
+
+def decode_result(line: str, result_type: type[Result]) -> Result:
+    """Decode a Job's result. A line that is not a JSON object counts as not available.
+
+    Raises `msgspec.ValidationError` if a field has the wrong type.
+    """
+    try:
+        fields = msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.DecodeError:
+        fields = {}
+    return msgspec.convert(fields, result_type, strict=False)

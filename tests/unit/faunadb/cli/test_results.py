@@ -1,0 +1,105 @@
+"""The termination messages of the real commands, compared with the recorded contract."""
+
+import json
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from faunadb.backup.object_store import FolderObjectStore
+from faunadb.cli import results
+from faunadb.cli.main import commands
+from support.backup import CLUSTER_ID
+from support.backup.history import History
+from support.job_results import CONTRACT
+
+BACKUP = (f"--cluster-id={CLUSTER_ID}", "--backup-id=b2")
+MEMBER = (f"--cluster-id={'ab' * 16}", "--incarnation=1", "--member-id=1", "--name=m1")
+BY_ID = (f"--from-cluster-id={CLUSTER_ID}", "--backup-id=b2")
+FOR_RESTORE = ("find-cluster", "shop/orders", "--for-restore", "--watch=0")
+
+
+def run_commands(folder: Path, patch: pytest.MonkeyPatch) -> Iterator[tuple[str, Any]]:
+    """Yield the name of each example in the contract, and the message that its command leaves."""
+    message = folder / "termination-log"
+    patch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
+    patch.setattr("faunadb.server.process.exit_codes.TERMINATION_MESSAGE", message)
+    history = History(FolderObjectStore(folder / "store"))
+    part = history.write(1, 2).backup("b2", 2.5)
+    history.write(3).archive(1, 4)
+
+    def run(*arguments: str) -> Any:
+        message.write_text("")
+        store = () if arguments[0] == "inspect" else (f"--store=file://{folder}/store",)
+        CliRunner().invoke(commands, [*arguments, *store], catch_exceptions=False)
+        return json.loads(message.read_text())
+
+    # The backup exists, so the command verifies it and needs no member.
+    backup = ("backup", *BACKUP, "--members=m1:1", f"--tls-dir={folder}")
+    yield "backup", run(*backup)
+    yield "backup with archive check", run(*backup, "--verify-archive-until=2100-01-01T00:00:00Z")
+    yield "verify", run("verify", *BACKUP)
+    yield "verify with archive check", run("verify", *BACKUP, "--restore")
+
+    data, other = folder / "data", folder / "other"
+    restore = ("restore", *MEMBER, f"--data-dir={data}")
+    yield "dry run by ID", run(*restore, *BY_ID, "--dry-run")
+    yield "dry run to an index", run(*restore, "--target-index=4", "--dry-run")
+    yield "restore by ID", run(*restore, *BY_ID)
+    yield "restore by name", run("restore", *MEMBER, f"--data-dir={other}", "--from-cluster=orders")
+
+    yield "inspect member", run("inspect", "--summary", str(data))
+    (data / "CHECKPOINT").write_bytes(b"damaged")
+    yield "inspect corrupt", run("inspect", "--summary", str(data))
+    (folder / "empty").mkdir()
+    yield "inspect empty", run("inspect", "--summary", str(folder / "empty"))
+
+    yield "find-cluster absent", run("find-cluster", "shop/other")
+    yield "find-cluster found", run("find-cluster", "shop/orders")
+    yield "find-cluster restorable", run(*FOR_RESTORE)
+    clock = SimpleNamespace(sleep=lambda _: history.write(4).archive(5, 5))
+    with patch.context() as inner:
+        inner.setattr("faunadb.cli.backup.namesakes.time", clock)
+        yield "find-cluster archiving", run(*FOR_RESTORE)
+    history.objects.delete(part)
+    yield "find-cluster failed", run(*FOR_RESTORE)
+
+    patch.setattr("faunadb.cli.backup.run.time", SimpleNamespace(time_ns=lambda: 2 * 10**18))
+    yield "prune-backups", run("prune-backups", CLUSTER_ID)
+    yield "delete-backup", run("delete-backup", *BACKUP)
+    yield "failure", run("verify", *BACKUP)
+
+
+def shape(value: Any) -> Any:
+    """Return the field names and the JSON types of a result, and the value of its `state`."""
+    if isinstance(value, dict):
+        return {key: each if key == "state" else shape(each) for key, each in value.items()}
+    return type(value).__name__
+
+
+def test_commands_report_exactly_the_fields_and_types_of_the_contract(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reported = dict(run_commands(tmp_path, monkeypatch))
+
+    assert shape(CONTRACT) == shape(reported)
+    assert "dry_run" == next(iter(reported["prune-backups"])), "the plugin finds the line by it"
+
+
+@pytest.mark.parametrize("name", [name for name in vars(results) if name.endswith("Result")])
+def test_contract_has_an_example_of_every_field_of_a_result(name: str) -> None:
+    result_type, recorded = getattr(results, name), set()
+    for example in CONTRACT.values():
+        try:
+            decoded = msgspec.to_builtins(msgspec.convert(example, result_type))
+        except msgspec.ValidationError:
+            continue
+        if decoded.keys() == example.keys():
+            recorded |= example.keys()
+
+    assert set(result_type.__struct_encode_fields__) == recorded
