@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
+from fauna_operator.model.certificates import TRUSTING
 from fauna_operator.model.conditions import condition_status
 from fauna_operator.model.enums import (
     NEGATIVE_CONDITIONS,
@@ -218,7 +219,7 @@ def _ca_rotation(rotation: Object) -> list[str]:
     phase, details = rotation["phase"], []
     if waiting := rotation.get("waitingFor"):
         details.append(f"waiting for {', '.join(waiting)}")
-    if phase == "Trusting" and (switch := rotation.get("switchAt")):
+    if phase == TRUSTING and (switch := rotation.get("switchAt")):
         details.append(f"the new CA is published; restart every client before {switch}")
     return [f"{phase}: {detail}" for detail in details] or [phase]
 

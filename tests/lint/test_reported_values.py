@@ -12,6 +12,7 @@ OPERATOR = Path(__file__).parents[2] / "operator"
 # The phases and reasons of pods, volumes and Jobs, which the operator reads but does not report.
 KUBERNETES_VALUES = {
     *("Pending", "Running", "Succeeded", "Failed", "Unknown", "Bound", "Lost", "Released"),
+    "Image",  # a part of several reasons
     *("DeadlineExceeded", "Evicted", "FailedScheduling", "OOMKilled"),
 }
 
