@@ -13,7 +13,7 @@ export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help run down venv dev lock requirements tools test-fast test test-changed test-extended \
-	test-extended-status check unit process e2e images sbom manifest chart docs references sim mutation fuzz fuzz-guided bench
+	test-extended-status check unit process e2e images sbom manifest chart docs references sim mutation costs fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -104,6 +104,9 @@ sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints on
 
 mutation: dev ## apply each mutation in tests/mutation to a copy; its test must fail
 	@$(PYTHON) tools/run_tests.py mutation
+
+costs: dev ## record the costs of the operations that have changed, with REASON='why'
+	@REWRITE=1 $(BIN)/python -m pytest -q -p no:cacheprovider tests/integration/cost -k recorded
 
 fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
 	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \

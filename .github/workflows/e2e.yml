@@ -41,7 +41,7 @@ jobs:
         run: |
           sudo apt-get update -qq
           sudo apt-get install -y -qq --no-install-recommends \
-            ca-certificates curl gcc libc6-dev openssl procps python3-pip python3-venv
+            ca-certificates curl gcc libc6-dev openssl procps python3-dev python3-pip python3-venv
       - name: Raise the inotify limits for seven kind nodes
         run: sudo sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=1048576
       - run: make e2e

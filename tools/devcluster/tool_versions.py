@@ -47,6 +47,7 @@ TEST_PACKAGES = {
     "/usr/bin/gcc": "gcc",
     "/usr/bin/curl": "curl",
     "/usr/include/stdio.h": "libc6-dev",
+    "/usr/share/doc/python3-dev": "python3-dev",
     "/usr/share/doc/python3-venv": "python3-venv",
     "/usr/share/doc/python3-pip": "python3-pip",
     "/etc/ssl/certs/ca-certificates.crt": "ca-certificates",
