@@ -94,7 +94,7 @@ def describe_change(old: Cost, profile: Profile) -> str:
         }
         if kind == "bytecodes":
             lines += _describe_bytecodes(old, new, details)
-        elif any(details):
+        else:
             lines += _largest(details)
     return "\n".join(lines)
 

@@ -14,6 +14,7 @@ static int is_measured, is_tracing_requested;
 static Py_ssize_t code_slot; /* where a code object keeps its counter */
 static PyObject *trace_opcodes, *trace_lines;
 static PyFrameObject *fake; /* the running call of the fake Kubernetes, whose work is left out */
+static struct counter *allocator; /* of the function that ran last */
 static char *last_block;
 static size_t last_bytes;
 
@@ -34,10 +35,7 @@ void count_system_call(struct counter **counter, const char *name) { add(counter
 
 /* ------------------------------------------------------------ allocations */
 
-static void count_bytes(int64_t bytes) {
-    static struct counter *counter;
-    add(&counter, "allocated_bytes ", bytes);
-}
+static void count_bytes(int64_t bytes) { add(&allocator, "allocated_bytes other", bytes); }
 
 static void *allocated(void *block, size_t bytes) {
     last_block = block, last_bytes = bytes;
@@ -73,6 +71,7 @@ static void hook_allocator(PyMemAllocatorDomain domain, PyMemAllocatorEx *real) 
 
 /* ------------------------------------------------------------ bytecodes */
 
+/* Return a function's counter of bytecodes. Its counter of allocated bytes is the next one. */
 static struct counter *counter_of(PyFrameObject *frame) {
     PyCodeObject *code = PyFrame_GetCode(frame);
     void *counter;
@@ -84,6 +83,7 @@ static struct counter *counter_of(PyFrameObject *frame) {
         snprintf(name, sizeof name, "%s %s:%s", strstr(path, FAKES) ? "requests" : "bytecodes",
                  path + excess, PyUnicode_AsUTF8(code->co_qualname));
         _PyCode_SetExtra((PyObject *)code, code_slot, counter = new_counter(name));
+        snprintf(new_counter("")->name, NAME_BYTES, "allocated_bytes%s", strchr(name, ' '));
     }
     Py_DECREF(code);
     return counter;
@@ -94,7 +94,9 @@ static int trace(PyObject *Py_UNUSED(self), PyFrameObject *frame, int event,
     if (fake) {
         if (event == PyTrace_RETURN && frame == fake) fake = NULL;
     } else if (event == PyTrace_OPCODE) {
-        if (shared->is_counting) counter_of(frame)->count++;
+        if (!shared->is_counting) return 0;
+        struct counter *counter = counter_of(frame);
+        counter->count++, allocator = counter + 1;
     } else if (event == PyTrace_CALL) {
         /* A frame object is allocated only because the call is traced. */
         if (last_block == (char *)frame - GC_HEADER_BYTES) count_bytes(-(int64_t)last_bytes);

@@ -2,7 +2,7 @@
  * no lock. `probe.py` reads the fields before `now_ns`. */
 #include <stdint.h>
 
-#define COUNTERS_MAX 65536
+#define COUNTERS_MAX 131072
 #define NAME_BYTES 184
 #define THREADS_MAX 512
 
