@@ -83,7 +83,8 @@ test-extended-status: ## list the parts of test-extended, and the commit on whic
 docs: dev ## build the manual into site/ and check its links
 	@$(PYTHON) tools/run_tests.py docs
 
-references: dev ## regenerate the reference pages that are derived from the source
+references: dev ## regenerate the CRDs and the reference pages from the source
+	@$(BIN)/python tools/generate_crds.py
 	@$(BIN)/python tools/generate_references.py
 
 check: dev ## one stage: formatting, lint, types, import contracts, test selection

@@ -1,8 +1,8 @@
 """The generator of the manual's reference pages, run by `make references`.
 
-It derives the pages from the CRDs, the Helm values schema, the command-line definitions, the metric
-collectors and the registry of FQL functions. The pages are committed so that they can be read
-without building the site. A test fails when a committed page is out of date.
+It derives the pages from the API types, the Helm values schema, the command-line definitions, the
+metric collectors and the registry of FQL functions. The pages are committed so that they can be
+read without building the site. A test fails when a committed page is out of date.
 """
 
 import inspect
@@ -28,6 +28,7 @@ from faunadb.cli.main import commands as faunadb_commands
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.histogram import Histogram
 from faunadb.server.metrics import render_metrics
+from generate_crds import RESOURCES, root_schema
 
 ROOT = Path(__file__).parent.parent
 REFERENCE = ROOT / "docs/reference"
@@ -100,16 +101,9 @@ def _object_sections(path: str, schema: Schema) -> Iterator[str]:
 
 def crds() -> Iterator[str]:
     """Yield the blocks of the custom resource reference."""
-    for plural in (
-        "faunaclusters",
-        "faunadatabases",
-        "faunabackups",
-        "faunascheduledbackups",
-        "faunarestores",
-    ):
-        spec = yaml.safe_load((ROOT / "crds" / f"{plural}.yaml").read_text())["spec"]
-        schema = spec["versions"][0]["schema"]["openAPIV3Schema"]
-        yield f"## {spec['names']['kind']}"
+    for resource in RESOURCES:
+        schema = root_schema(resource)
+        yield f"## {resource.kind}"
         yield schema["description"]
         for part in ("spec", "status"):
             yield from _object_sections(part, schema["properties"][part])

@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import click
 import msgspec
 
+from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.objects import Manifest
-from fauna_operator.model.stores import BackupStore
 from fauna_plugin.kubectl import Kubectl, Refused
 from fauna_plugin.manifests import copied_spec
 

@@ -30,9 +30,11 @@ from fauna_operator.model.actions import (
     TransferLeadership,
     UpdateRestoreStatus,
 )
+from fauna_operator.model.api.cluster import Spec
+from fauna_operator.model.api.cluster_status import RestoreOrigin
 from fauna_operator.model.certificates import Authorities, Certificate
-from fauna_operator.model.desired import Desired, Spec
-from fauna_operator.model.identity import ClusterIdentity, RestoreOrigin
+from fauna_operator.model.desired import Desired
+from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.observed import (
     Configuration,
     ConfigurationId,

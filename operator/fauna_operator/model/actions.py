@@ -12,12 +12,14 @@ from typing import Literal
 
 import msgspec
 
-from fauna_operator.model.desired import Promote
+from fauna_operator.model.api.cluster_data import Promote
+from fauna_operator.model.api.cluster_status import Upgrade
+from fauna_operator.model.api.restore import RestoreStatus
 from fauna_operator.model.enums import AnyReason, EventReason, OperationType, Reason
 from fauna_operator.model.identity import ClusterIdentity
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.objects import Manifest
 from fauna_operator.model.observed import ConfigurationId
-from fauna_operator.model.restores import RestoreRequest, RestoreStatus
+from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.model.root_secrets import RootSecretSet
 
 
@@ -305,22 +307,6 @@ class Blocked(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"
-
-
-class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
-    """The `status.upgrade` of a cluster that has had its turn after an operator upgrade."""
-
-    template: str  # hash of the new pod template
-    state: str  # "Rolling", "Suspended" or "Failed"
-    started_at: str  # the start of its latest turn
-
-    @classmethod
-    def from_status(cls, status: Object) -> "Upgrade | None":
-        """Return the upgrade in a FaunaCluster's status, or None if it has no valid one."""
-        try:
-            return msgspec.convert(status.get("upgrade"), cls)
-        except msgspec.ValidationError:
-            return None
 
 
 class Staging(msgspec.Struct, frozen=True):

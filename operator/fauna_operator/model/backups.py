@@ -1,6 +1,4 @@
-"""The spec and the persisted record of a FaunaBackup, and the cluster that it is taken from.
-
-The defaults are repeated in `crds/faunabackups.yaml`, and a test checks that the two agree.
+"""A parsed FaunaBackup, and the cluster that it is taken from.
 
 Note: the `Record` in the status is the controller's persistent state. A value is stored there
 before any Job that depends on it is created. The phases `Completed` and `Failed` are final. A final
@@ -13,12 +11,14 @@ a `Record` unless a Job then verifies it, and other controllers read only the `R
 import hashlib
 import itertools
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 import msgspec
 
 from fauna_operator.model import names
-from fauna_operator.model.conditions import find_condition, has_foreign_status
+from fauna_operator.model.api.backup import BackupSpec, Record
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import LAST_S, epoch
 from fauna_operator.model.enums import (
     AnyReason,
@@ -28,14 +28,12 @@ from fauna_operator.model.enums import (
     Reason,
     RecoveryReason,
 )
-from fauna_operator.model.stores import BackupStore
 
 FINALIZER = "fauna.dev/backup-data"
 KIND = "FaunaBackup"
 
 TERMINAL_PHASES = frozenset({BackupPhase.COMPLETED, BackupPhase.FAILED})
 
-Verify = Literal["None", "Checksum", "Restore"]
 # Each level includes the checks of the levels below it.
 VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
 # The Job's verdicts on the log archive, each with its status of the condition ArchiveVerified.
@@ -44,84 +42,6 @@ ARCHIVE_VERDICTS: Mapping[str, ConditionStatus] = {
     Reason.DAMAGED: "False",
     Reason.INCOMPLETE: "Unknown",
 }
-
-
-class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
-    """A reference to a FaunaCluster in the same namespace."""
-
-    name: str
-
-
-class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The spec of a FaunaBackup. It is immutable."""
-
-    cluster_ref: ClusterRef
-    storage: BackupStore | None = None  # None means the cluster's spec.backup.storage
-    target: Literal["PreferReplica", "Leader"] = "PreferReplica"
-    verify: Verify = "Checksum"
-    timeout: str = "6h"
-    backoff_limit: int = 3
-    bandwidth_mib_per_second: int = msgspec.field(name="bandwidthMiBPerSecond", default=0)
-    deletion_policy: Literal["Delete", "Retain"] = "Delete"
-    allow_unhealthy_cluster: bool = False
-
-
-class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The facts about a backup that are persisted in its status.
-
-    The fields up to `started_at` are written before the Job is created, and the rest when it ends.
-    The image, pod template and storage are copied from the cluster, so that the data can still be
-    deleted after the cluster is gone.
-    """
-
-    backup_id: str = msgspec.field(name="backupID", default="")
-    cluster_id: str = msgspec.field(name="clusterID", default="")
-    incarnation: int = 0
-    image: str = ""
-    image_pull_policy: str = ""
-    image_pull_secrets: tuple[str, ...] = ()
-    pod_template: Mapping[str, Any] = {}
-    storage: BackupStore | None = None
-    uri: str = ""
-    started_at: str = ""
-    attempts: int = 0
-    completed_at: str = ""
-    member: str = ""
-    snapshot_index: int = 0
-    snapshot_term: int = 0
-    snapshot_time: str = ""
-    size_bytes: int = 0
-    stored_bytes: int = 0
-    size: str = ""
-    parts: int = 0
-    document_count: int = 0
-    state_hash: str = ""
-    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
-    verified: str = ""
-    verified_at: str = ""
-    archive_check: str = ""  # a key of ARCHIVE_VERDICTS; "" if the archive was not to be checked
-    archive_check_message: str = ""
-    error: str = ""
-    # The data is that of an earlier resource, which may still exist. The Job only verifies it.
-    inherited: bool = False
-
-    @classmethod
-    def from_resource(cls, resource: Mapping[str, Any]) -> "Record":
-        """Return the record in a FaunaBackup's status, unless that belongs to another UID."""
-        status = {} if has_foreign_status(resource) else resource.get("status") or {}
-        return msgspec.convert(status, cls)
-
-    @property
-    def is_rejected_claim(self) -> bool:
-        """Whether no data of the earlier resource was found. It says nothing about the cluster."""
-        return self.inherited and self.phase == BackupPhase.FAILED
-
-    @property
-    def phase(self) -> BackupPhase:
-        """The phase that the timestamps and the error imply. It only moves forward."""
-        if self.completed_at:
-            return BackupPhase.FAILED if self.error else BackupPhase.COMPLETED
-        return BackupPhase.RUNNING if self.started_at else BackupPhase.PENDING
 
 
 class Claim(msgspec.Struct, frozen=True):

@@ -19,15 +19,6 @@ def condition_status(is_true: bool) -> ConditionStatus:  # noqa: FBT001 - a conv
     return "True" if is_true else "False"
 
 
-def has_foreign_status(resource: Mapping[str, Any]) -> bool:
-    """Return whether a resource's status was written for another UID, and then restored onto it.
-
-    Such a status describes the original, which may still exist. Nothing must act on it.
-    """
-    observed_uid = (resource.get("status") or {}).get("observedUID")
-    return bool(observed_uid) and observed_uid != resource["metadata"]["uid"]
-
-
 def conditions(
     states: Mapping[ConditionType, ConditionState],
     previous: Iterable[Mapping[str, Any]],

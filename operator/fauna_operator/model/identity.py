@@ -14,35 +14,11 @@ from collections.abc import Iterable
 
 import msgspec
 
+from fauna_operator.model.api.cluster_status import BootstrapSource, RestoreOrigin
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 
 APPLIED_RESTORES_MAX = LIST_ITEMS_MAX
 REPLICAS_MAX = 31  # as in the CRD
-
-
-class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
-    """The restore that created the current incarnation, and the member that starts it.
-
-    It is kept after completion because the PVCs of the earlier incarnation still exist.
-    """
-
-    restore: str  # name of the FaunaRestore; "" if the incarnation started from a copied volume
-    uid: str  # UID of the FaunaRestore, or of the PVC of that volume
-    member: int  # ID of the member that starts the incarnation alone
-    from_incarnation: int
-    from_survivor: bool  # True if the member keeps its data; False if a Job restored a backup
-    min_timestamp_micros: int = 0  # the new incarnation issues only later timestamps
-    completed: bool = False  # a leader of the new incarnation has reported its configuration
-
-
-class BootstrapSource(msgspec.Struct, frozen=True, rename="camel"):
-    """The point in an earlier cluster's history that `existingBackups: Restore` has selected."""
-
-    cluster_id: str = msgspec.field(name="clusterID")
-    backup_id: str = msgspec.field(name="backupID")
-    index: int  # the last log entry to restore
-    time: str  # of the last transaction up to that entry
-    subfolder: str = ""  # the `backup_subpath` of that cluster
 
 
 class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):

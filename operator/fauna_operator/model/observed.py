@@ -12,6 +12,9 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from fauna_operator.model.api.cluster import Spec
+from fauna_operator.model.api.cluster_data import Promote
+from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
 from fauna_operator.model.backups import Micros
 from fauna_operator.model.certificates import (
     Authorities,
@@ -19,7 +22,6 @@ from fauna_operator.model.certificates import (
     CertificateUser,
     LoadedCertificates,
 )
-from fauna_operator.model.desired import DEFAULT_IMAGE, Promote, Spec
 from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.limits import truncated

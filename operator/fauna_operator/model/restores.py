@@ -1,24 +1,25 @@
-"""The spec, status and phases of a FaunaRestore.
-
-The defaults are duplicated in `crds/faunarestores.yaml`, and a test keeps the two in sync.
+"""A parsed FaunaRestore, and the updates of its status.
 
 Note: the restore controller writes the status up to the phase Accepted. From then on the cluster
 controller writes it, because only that controller creates and deletes member pods.
 """
 
 import hashlib
-from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
+from fauna_operator.model.api.restore import (
+    DataLoss,
+    RestoreSpec,
+    RestoreStatus,
+)
 from fauna_operator.model.conditions import condition_status, conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import AnyReason, ConditionStatus, ConditionType, RestorePhase
 from fauna_operator.model.limits import bounded
-from fauna_operator.model.objects import Manifest, Object
+from fauna_operator.model.objects import Object
 from fauna_operator.model.problems import PERSISTENT_REASONS
-from fauna_operator.model.stores import BackupStore
 
 TERMINAL_PHASES = frozenset({RestorePhase.COMPLETED, RestorePhase.FAILED})
 CLUSTER_OWNED_PHASES = frozenset(
@@ -33,123 +34,6 @@ CLUSTER_OWNED_PHASES = frozenset(
 
 
 LATEST = "latest"  # as a target time: the latest recoverable point
-
-
-class ExternalBackup(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A backup in a store, independent of any FaunaBackup object.
-
-    Unless both IDs are set, `faunadb restore` selects a backup that matches the other fields.
-    """
-
-    storage: BackupStore = BackupStore()
-    cluster_id: str = msgspec.field(name="clusterID", default="")
-    backup_id: str = msgspec.field(name="backupID", default="")
-    cluster_name: str = ""  # "name" or "namespace/name"
-    incarnation: int = 0
-    # The digest that the manifest must have; "" accepts any.
-    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
-
-
-class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):
-    """The member to recover from. `auto` selects the one with the most up-to-date log."""
-
-    name: str = ""
-    auto: bool = False
-
-
-class RestoreSource(msgspec.Struct, frozen=True, rename="camel"):
-    """The source of the data. Exactly one of the first three fields is set."""
-
-    backup_name: str = ""
-    external: ExternalBackup | None = None
-    surviving_member: SurvivingMember | None = None
-    target_time: str = ""
-    target_index: int | None = None
-    standby: bool = False  # seed a standby of `external` instead of restoring a primary
-
-
-class InPlace(msgspec.Struct, frozen=True, rename="camel"):
-    """An existing cluster whose data is replaced. It keeps its cluster ID."""
-
-    cluster_name: str
-    safety_backup: bool = True
-
-
-class NewCluster(msgspec.Struct, frozen=True, rename="camel"):
-    """A FaunaCluster to create from the restored data."""
-
-    name: str
-    spec: Mapping[str, Any] = {}
-
-
-class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
-    """The destination of the data. Exactly one field is set."""
-
-    in_place: InPlace | None = None
-    new_cluster: NewCluster | None = None
-
-
-class Confirm(msgspec.Struct, frozen=True, rename="camel"):
-    """The consent to replace an existing cluster's data, or to leave out known writes."""
-
-    cluster_uid: str = msgspec.field(name="clusterUID", default="")
-    accept_data_loss: bool = False
-
-
-class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The spec of a FaunaRestore, which is immutable."""
-
-    source: RestoreSource
-    target: RestoreTarget
-    confirm: Confirm = Confirm()
-    timeout: str = "12h"
-    dry_run: bool = False
-
-
-class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
-    """The time range of the writes that a restore may discard. Times are RFC 3339."""
-
-    after: str  # the last restored transaction; the Unix epoch if there is none
-    until: str
-
-    @classmethod
-    def between(cls, last_write_us: int, now: float) -> "DataLoss":
-        """Return the range from the last restored transaction, which may be ahead of `now`."""
-        return cls(iso(last_write_us / 1e6), iso(max(now, last_write_us / 1e6)))
-
-    def __str__(self) -> str:
-        return f"any writes between {self.after} and {self.until}"
-
-
-class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The status of a FaunaRestore. It is always written in full."""
-
-    observed_generation: int = 0
-    phase: RestorePhase = RestorePhase.PENDING
-    message: str = ""
-    started_at: str = ""
-    completed_at: str = ""
-    source: ExternalBackup | None = None  # copied here because the FaunaBackup may be deleted
-    target_index: int = 0  # the entry that the validation Job selected; 0 keeps the spec's target
-    warnings: tuple[str, ...] = ()
-    survivor: str = ""  # name of the member that starts the new incarnation alone
-    member: int = 0  # ID of that member
-    old_cluster_id: str = msgspec.field(name="oldClusterID", default="")
-    new_cluster_id: str = msgspec.field(name="newClusterID", default="")
-    old_incarnation: int = 0
-    new_incarnation: int = 0
-    min_timestamp_micros: int = 0  # the new incarnation issues only later timestamps
-    restored_index: int = 0
-    restored_time: str = ""
-    state_hash: str = ""
-    possible_data_loss: DataLoss | None = None
-    safety_backup_name: str = ""
-    conditions: tuple[Mapping[str, Any], ...] = ()
-
-    @property
-    def as_dict(self) -> Manifest:
-        """Return the status in its Kubernetes form. The phase is included even if it is Pending."""
-        return {"phase": self.phase, **msgspec.to_builtins(self)}
 
 
 class RestoreRequest(msgspec.Struct, frozen=True):

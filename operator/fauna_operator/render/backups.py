@@ -9,13 +9,16 @@ from collections.abc import Mapping
 from typing import Any
 
 from fauna_operator.model import Desired, names
-from fauna_operator.model.backups import KIND, Backup, Record, SourceCluster
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.common import has_foreign_status
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.api.units import seconds
+from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.certificates import BACKUP, REPLAY
-from fauna_operator.model.conditions import has_foreign_status, has_quorum
+from fauna_operator.model.conditions import has_quorum
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import parse_spec, seconds
+from fauna_operator.model.desired import parse_spec
 from fauna_operator.model.objects import Manifest, Object
-from fauna_operator.model.stores import BackupStore
 from fauna_operator.render.customize import customize_workload, pod_template, template_error
 from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.stores import store_access

@@ -20,8 +20,8 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Spec, names
+from fauna_operator.model.api.units import quantity
 from fauna_operator.model.containers import CONTAINER, container_spec
-from fauna_operator.model.desired import quantity
 from fauna_operator.model.objects import Manifest
 
 KINDS = ("member", "backup", "restore", "archive")

@@ -8,8 +8,9 @@ They have no `emptyDir`, because `kubectl drain` refuses to evict a pod that has
 """
 
 from fauna_operator.model import ClusterIdentity, Desired, Spec, names
+from fauna_operator.model.api.cluster_members import Server
+from fauna_operator.model.api.units import quantity, seconds
 from fauna_operator.model.containers import CONTAINER, container_spec
-from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.model.objects import Manifest
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render.customize import JOB_CPU_MIN, customize, pod_template

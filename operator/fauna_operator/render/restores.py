@@ -10,9 +10,11 @@ differ from a member's, so Services and the PodDisruptionBudget do not select it
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired, names
-from fauna_operator.model.desired import StandbySource, seconds
+from fauna_operator.model.api.cluster_data import StandbySource
+from fauna_operator.model.api.restore import ExternalBackup
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.objects import Manifest, Object
-from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
+from fauna_operator.model.restores import LATEST, RestoreRequest
 from fauna_operator.render.customize import pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR, member_resources

@@ -13,7 +13,7 @@ from urllib.parse import parse_qs, urlsplit
 import msgspec
 
 from fauna_operator.model import Spec
-from fauna_operator.model.stores import BackupStore
+from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.render.customize import KINDS, pod_template
 from fauna_operator.render.stores import store_access
 

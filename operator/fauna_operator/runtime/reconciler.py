@@ -10,7 +10,7 @@ from functools import partial
 
 from fauna_operator.clients.kube import Kubernetes, KubernetesReader
 from fauna_operator.model import Blocked
-from fauna_operator.model.conditions import has_foreign_status
+from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.guard import NamespaceGuard

@@ -14,8 +14,9 @@ from fauna_operator.controllers.backup.model import Observation, PersistRecord
 from fauna_operator.controllers.backup.observe import describe_backup_failure
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.controllers.job.observe import parse_job
-from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
-from fauna_operator.model.stores import BackupStore, VolumeStore
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.stores import BackupStore, VolumeStore
+from fauna_operator.model.backups import FINALIZER, Backup, SourceCluster
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render.backups import backup_job, delete_job
 from support.process.cluster import Cluster, run_program

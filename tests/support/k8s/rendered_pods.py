@@ -7,10 +7,10 @@ import msgspec
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model import ClusterIdentity, Desired, Pvc
+from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
+from fauna_operator.model.api.restore import ExternalBackup
+from fauna_operator.model.api.stores import BackupStore, S3Store
 from fauna_operator.model.backups import Backup
-from fauna_operator.model.desired import DEFAULT_IMAGE
-from fauna_operator.model.restores import ExternalBackup
-from fauna_operator.model.stores import BackupStore, S3Store
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.backups import archive_deployment, backup_job, delete_job, parse_cluster

@@ -11,9 +11,9 @@ from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.controllers.archive.model import Observation
 from fauna_operator.errors import Refused, Unreachable
 from fauna_operator.model import Certificate, Desired, names
+from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup, SourceCluster
 from fauna_operator.model.certificates import CLIENT_ROLES
-from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Object, secret_data
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import parse_cluster

@@ -15,12 +15,8 @@ from fauna_operator.controllers.backup.model import (
 from fauna_operator.controllers.backup.status import status
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete, Event
-from fauna_operator.model.backups import (
-    FINALIZER,
-    Backup,
-    Record,
-    record_annotation,
-)
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.backups import FINALIZER, Backup, record_annotation
 from fauna_operator.model.enums import BackupPhase, EventReason
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter

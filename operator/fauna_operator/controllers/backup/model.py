@@ -4,7 +4,8 @@ import msgspec
 
 from fauna_operator.model import Job
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.backups import Record, SourceCluster
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.backups import SourceCluster
 
 
 class Observation(msgspec.Struct, frozen=True):

@@ -25,22 +25,22 @@ from fauna_operator.controllers.backup.model import (
 )
 from fauna_operator.model import Job, names
 from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.backups import (
     ARCHIVE_VERDICTS,
     TERMINAL_PHASES,
     VERIFY_LEVELS,
     Backup,
     Claim,
-    Record,
     SourceCluster,
     with_pod_settings,
 )
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import seconds
 from fauna_operator.model.enums import AnyReason, BackupPhase, Reason
 from fauna_operator.model.limits import truncated
 from fauna_operator.model.results.jobs import BackupResult
-from fauna_operator.model.stores import BackupStore
 from fauna_operator.policy import OperatorPolicy
 from fauna_operator.render.backups import backup_job, delete_job
 from fauna_operator.render.customize import SUPERSEDED, supersedes

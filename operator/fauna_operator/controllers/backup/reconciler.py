@@ -13,8 +13,8 @@ from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.backup.act import Actor
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.backups import KIND, Backup
-from fauna_operator.model.conditions import has_foreign_status
 from fauna_operator.model.objects import Key, Object
 from fauna_operator.policy import DEFAULT_POLICY, OperatorPolicy
 from fauna_operator.runtime.reconciler import Reconciler

@@ -9,11 +9,8 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.actions import Blocked
-from fauna_operator.model.backups import (
-    ARCHIVE_VERDICTS,
-    Backup,
-    Record,
-)
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.backups import ARCHIVE_VERDICTS, Backup
 from fauna_operator.model.conditions import ConditionState, condition_status, conditions, readiness
 from fauna_operator.model.enums import BackupPhase, ConditionType, Reason
 from fauna_operator.model.problems import PERSISTENT_REASONS

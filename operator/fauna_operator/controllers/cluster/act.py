@@ -47,8 +47,8 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
     names,
 )
+from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import Promote
 from fauna_operator.model.objects import Manifest, Object, secret_data
 from fauna_operator.model.root_secrets import ENTRY
 from fauna_operator.render import is_up_to_date

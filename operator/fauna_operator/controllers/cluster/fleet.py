@@ -12,8 +12,8 @@ from contextlib import suppress
 
 from fauna_operator.clients.kube import KubernetesReader
 from fauna_operator.errors import OperatorError, Refused
-from fauna_operator.model.actions import Upgrade
-from fauna_operator.model.conditions import has_foreign_status
+from fauna_operator.model.api.cluster_status import Upgrade
+from fauna_operator.model.api.common import has_foreign_status
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Key
 from fauna_operator.model.observed import OtherUpgrades

@@ -14,9 +14,15 @@ standby whose data was restored is demoted before it is opened.
 import msgspec
 
 from fauna_operator.model import Desired, MemberResponse, Observed, names
+from fauna_operator.model.api.cluster_data import Promote
+from fauna_operator.model.api.cluster_status import (
+    PromotionStatus,
+    RoleStatus,
+    StandbyStatus,
+    stored_role,
+)
 from fauna_operator.model.conditions import ConditionState
 from fauna_operator.model.dates import exact_iso
-from fauna_operator.model.desired import Promote
 from fauna_operator.model.enums import ExternalReason, Reason, ReplayReason
 from fauna_operator.model.names import PRIMARY, STANDBY
 from fauna_operator.model.observed import ReplayReport
@@ -34,53 +40,6 @@ STOP_REASONS = (
     ReplayReason.SOURCE_RESTORED,
     ReplayReason.UNSUPPORTED_FEATURE_LEVEL,
 )
-
-
-class StandbyStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The `status.standby` of a FaunaCluster."""
-
-    archive: str = ""  # the folder that it follows; "" while it has writes of its own
-    lag_seconds: int | None = None
-    demotion_token: str = ""  # "" until the demotion is archived
-
-
-class PromotionStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The `status.promotion` of a FaunaCluster."""
-
-    time: str
-    last_transaction_time: str
-    backup_name: str = ""  # "" until the FaunaBackup that follows the promotion exists
-
-
-class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The fields of a FaunaCluster's status that describe its role."""
-
-    role: str = ""  # "" until a leader has responded
-    confirmation_code: str = ""
-    standby: StandbyStatus | None = None  # None unless the role is Standby
-    promotion: PromotionStatus | None = None  # the latest one, even if a demotion followed it
-
-    @property
-    def follows_source(self) -> bool:
-        """Whether the cluster is a standby whose data all came from its source."""
-        return self.standby is not None and bool(self.standby.archive)
-
-    @property
-    def awaits_token(self) -> bool:
-        """Whether the cluster is demoted, and its token is not published yet."""
-        return self.standby is not None and not (self.follows_source or self.standby.demotion_token)
-
-    def is_confirmed(self, code: str) -> bool:
-        """Return whether a request with this `confirm` is meant for the cluster as it is now."""
-        return bool(code) and code == self.confirmation_code
-
-
-def stored_role(status: object) -> RoleStatus:
-    """Return the role fields of a status. They are empty if they are malformed."""
-    try:
-        return msgspec.convert(status, RoleStatus)
-    except msgspec.ValidationError:
-        return RoleStatus()
 
 
 def role_status(desired: Desired, observed: Observed) -> RoleStatus:

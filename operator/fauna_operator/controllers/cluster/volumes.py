@@ -9,8 +9,8 @@ Note: messages contain no byte counts. The status would otherwise be rewritten a
 import math
 
 from fauna_operator.model import Desired, Observed, Pvc
+from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState
-from fauna_operator.model.desired import quantity
 from fauna_operator.model.enums import Reason
 
 HEALTHY, NEARLY_FULL, FULL = "Healthy", "NearlyFull", "Full"

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Blocked, names
-from fauna_operator.model.desired import quantity, seconds
+from fauna_operator.model.api.database import DatabaseSpec, KeySpec
 
 KIND = "FaunaDatabase"
 FINALIZER = f"{names.GROUP}/delete-database"
@@ -21,68 +21,6 @@ MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the
 SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.crt"
 
 # ---------------------------------------------------------------- desired state
-
-
-class Reference(msgspec.Struct, frozen=True):
-    """The name of an object in the same namespace."""
-
-    name: str
-
-
-class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The source of the FSL files, and the confirmation code of one destructive change."""
-
-    config_map_ref: Reference
-    confirm_data_loss: str = ""
-
-
-class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
-    """A key. A change of `revision` rotates it, and the old key stays valid for `overlap`."""
-
-    name: str
-    role: str
-    secret_name: str = ""
-    revision: int = 1
-    overlap: str = "1h"
-
-
-class LimitsSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The limits of a database. None means no limit."""
-
-    requests_per_second: int | None = None
-    storage: str | None = None
-    query_timeout: str | None = None
-
-    @property
-    def fields(self) -> dict[str, int | None]:
-        """Return the `limits` of the `Database` document. None removes a limit."""
-        timeout = self.query_timeout
-        return {
-            "requests_per_second": self.requests_per_second,
-            "storage_bytes": int(quantity(self.storage)) if self.storage else None,
-            "query_timeout_ms": int(seconds(timeout) * 1000) if timeout else None,
-        }
-
-
-class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The spec of a FaunaDatabase. A setting of None is left as it is in the database."""
-
-    cluster_ref: Reference
-    name: str
-    typechecked: bool | None = None
-    protected: bool | None = None
-    schema: SchemaSpec | None = None
-    keys: tuple[KeySpec, ...] = ()
-    endpoint: str = ""
-    reclaim_policy: str = "Retain"
-    limits: LimitsSpec | None = None
-
-    @property
-    def settings(self) -> dict[str, object]:
-        """Return the fields of the `Database` document that the spec sets."""
-        limits = None if self.limits is None else self.limits.fields
-        fields = {"typechecked": self.typechecked, "protected": self.protected, "limits": limits}
-        return {name: value for name, value in fields.items() if value is not None}
 
 
 class Database(msgspec.Struct, frozen=True):

@@ -25,7 +25,6 @@ from fauna_operator.controllers.database.model import (
     DeleteSecret,
     IssueKey,
     Key,
-    KeySpec,
     Observation,
     Plan,
     RevokeKey,
@@ -37,7 +36,8 @@ from fauna_operator.controllers.database.model import (
     WriteDatabase,
 )
 from fauna_operator.model import Blocked
-from fauna_operator.model.desired import seconds
+from fauna_operator.model.api.database import KeySpec
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.enums import Reason
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})

@@ -19,10 +19,11 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import Desired, Job, names
+from fauna_operator.model.api.cluster_data import Bootstrap, BootstrapRestore
+from fauna_operator.model.api.restore import ExternalBackup, RestoreStatus
 from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import Bootstrap, BootstrapRestore
 from fauna_operator.model.enums import (
     AnyReason,
     BackupPhase,
@@ -36,9 +37,7 @@ from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     LATEST,
     TERMINAL_PHASES,
-    ExternalBackup,
     RestoreRequest,
-    RestoreStatus,
     updated_restore_status,
 )
 from fauna_operator.model.results.jobs import ValidationResult

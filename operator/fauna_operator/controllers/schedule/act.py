@@ -5,15 +5,9 @@ from typing import assert_never
 
 import msgspec
 
-from fauna_operator.controllers.schedule.plan import (
-    Action,
-    Observation,
-    Schedule,
-    ScheduleRecord,
-    SkipRuns,
-    status,
-)
+from fauna_operator.controllers.schedule.plan import Action, Observation, Schedule, SkipRuns, status
 from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.api.schedule import ScheduleRecord
 from fauna_operator.model.dates import iso
 from fauna_operator.model.objects import Object
 from fauna_operator.runtime.writer import ResourceWriter

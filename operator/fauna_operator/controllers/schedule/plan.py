@@ -9,56 +9,23 @@ backup data.
 """
 
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Any
 
 import msgspec
 
 from fauna_operator.controllers.cron import MINUTE_S, CronSchedule, InvalidSchedule
-from fauna_operator.controllers.schedule.retention import (
-    Retention,
-    ScheduledBackup,
-    backups_to_delete,
-)
+from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.model import names
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.backups import KIND, BackupSpec
+from fauna_operator.model.api.schedule import Retention, ScheduleRecord, ScheduleSpec
+from fauna_operator.model.api.units import seconds
+from fauna_operator.model.backups import KIND
 from fauna_operator.model.conditions import condition_status, conditions, readiness
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import seconds
 from fauna_operator.model.enums import BackupPhase, Reason
 
 SCHEDULE_KIND = "FaunaScheduledBackup"
 MISSED_MAX = 1_000  # the most missed runs that one reconcile counts
-
-
-class Template(msgspec.Struct, frozen=True, rename="camel"):
-    """The template for the FaunaBackups that the schedule creates."""
-
-    spec: BackupSpec
-    labels: Mapping[str, str] = {}
-    annotations: Mapping[str, str] = {}
-
-
-class ScheduleSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The spec of a FaunaScheduledBackup."""
-
-    schedule: str
-    template: Template
-    time_zone: str = "Etc/UTC"
-    suspend: bool = False
-    immediate: bool = False
-    starting_deadline: str = "1h"
-    concurrency_policy: Literal["Forbid", "Replace"] = "Forbid"
-    retention: Retention = Retention()
-
-
-class ScheduleRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The history that is persisted in the status, because it outlives the backups."""
-
-    last_schedule_time: str = ""
-    last_successful_time: str = ""
-    last_backup_name: str = ""
-    missed_runs: int = 0
 
 
 class Schedule(msgspec.Struct, frozen=True):

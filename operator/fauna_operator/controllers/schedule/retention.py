@@ -11,18 +11,11 @@ from collections.abc import Iterable
 
 import msgspec
 
+from fauna_operator.model.api.schedule import Retention
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.backups import TERMINAL_PHASES
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.desired import seconds
 from fauna_operator.model.enums import AnyReason, BackupPhase
-
-
-class Retention(msgspec.Struct, frozen=True, rename="camel"):
-    """The schedule's `spec.retention`."""
-
-    keep_last: int = 7
-    max_age: str = ""  # "" means no age limit
-    failed_history_limit: int = 3
 
 
 class ScheduledBackup(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from fauna_operator.model.identity import BootstrapSource
+from fauna_operator.model.api.cluster_status import BootstrapSource
 
 Result = TypeVar("Result", bound=msgspec.Struct)
 

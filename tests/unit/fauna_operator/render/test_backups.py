@@ -5,8 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from fauna_operator.model.backups import Backup, Record, SourceCluster
-from fauna_operator.model.stores import BackupStore
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.backups import Backup, SourceCluster
 from fauna_operator.render.backups import backup_job, delete_job
 from support.k8s.fake_jobs import CLUSTER_ID, STORAGE, backup
 

@@ -27,7 +27,8 @@ from fauna_operator.model.actions import (
     PersistIdentity,
     TransferLeadership,
 )
-from fauna_operator.model.desired import quorum, seconds
+from fauna_operator.model.api.units import seconds
+from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason
 
 HOUR_S = 3_600.0

@@ -16,7 +16,7 @@ from fauna_operator.model import (
     StoreRootSecrets,
 )
 from fauna_operator.model.actions import Event
-from fauna_operator.model.desired import seconds
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.enums import EventReason, Reason
 from fauna_operator.model.root_secrets import PREVIOUS_MAX, RootSecret, RootSecretSet, defect
 

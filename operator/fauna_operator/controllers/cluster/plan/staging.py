@@ -19,9 +19,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
-from fauna_operator.model.actions import Staging, Upgrade
+from fauna_operator.model.actions import Staging
+from fauna_operator.model.api.cluster import Spec
+from fauna_operator.model.api.cluster_members import MaintenanceWindow
+from fauna_operator.model.api.cluster_status import Upgrade
+from fauna_operator.model.api.units import seconds
 from fauna_operator.model.dates import iso
-from fauna_operator.model.desired import MaintenanceWindow, Spec, seconds
 from fauna_operator.model.enums import Reason
 from fauna_operator.model.observed import OtherUpgrades
 from fauna_operator.render import template_hash

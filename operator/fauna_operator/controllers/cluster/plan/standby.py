@@ -12,8 +12,8 @@ Invariants:
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.role import confirmed_promotion, replaying
 from fauna_operator.model import Blocked, Create, Delete, DemoteCluster, PromoteCluster
+from fauna_operator.model.api.cluster_data import Promote
 from fauna_operator.model.dates import epoch
-from fauna_operator.model.desired import Promote
 from fauna_operator.model.enums import Reason, ReplayReason
 from fauna_operator.model.names import STANDBY
 from fauna_operator.model.restores import TERMINAL_PHASES

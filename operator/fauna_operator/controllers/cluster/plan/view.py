@@ -13,7 +13,7 @@ from functools import cached_property
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.staging import decide, situation
-from fauna_operator.controllers.cluster.role import RoleStatus, role_status
+from fauna_operator.controllers.cluster.role import role_status
 from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import (
     Action,
@@ -26,7 +26,9 @@ from fauna_operator.model import (
     Pod,
 )
 from fauna_operator.model.actions import Staging
-from fauna_operator.model.desired import quorum, seconds
+from fauna_operator.model.api.cluster_status import RoleStatus
+from fauna_operator.model.api.units import seconds
+from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import AnyReason
 from fauna_operator.model.identity import merge
 from fauna_operator.model.limits import LIST_ITEMS_MAX

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.controllers.cluster.plan.restore.existing_backups import OBSTACLE_REASONS
-from fauna_operator.controllers.cluster.role import STOP_REASONS, stored_role
+from fauna_operator.controllers.cluster.role import STOP_REASONS
 from fauna_operator.controllers.cluster.volumes import FULL, NEARLY_FULL
 from fauna_operator.model import (
     Action,
@@ -21,8 +21,9 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
 )
 from fauna_operator.model.actions import Event
+from fauna_operator.model.api.cluster_status import stored_role
+from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import find_condition, has_quorum
-from fauna_operator.model.desired import quantity
 from fauna_operator.model.enums import (
     ConditionType,
     EventReason,

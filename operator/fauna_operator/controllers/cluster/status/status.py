@@ -22,9 +22,9 @@ from fauna_operator.controllers.cluster.status.operation import current_operatio
 from fauna_operator.controllers.cluster.status.root_secret import root_secret_fields
 from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
+from fauna_operator.model.api.units import quantity
 from fauna_operator.model.conditions import ConditionState, conditions, readiness
 from fauna_operator.model.dates import iso
-from fauna_operator.model.desired import quantity
 from fauna_operator.model.enums import ARCHIVE_CONDITIONS, ClusterPhase, ConditionType, Reason
 from fauna_operator.model.limits import LIST_ITEMS_MAX
 from fauna_operator.model.names import CLUSTER, COMPONENT

@@ -20,9 +20,10 @@ import yaml
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model import Job
-from fauna_operator.model.backups import FINALIZER, Backup, Record, SourceCluster
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.api.stores import BackupStore, S3Store
+from fauna_operator.model.backups import FINALIZER, Backup, SourceCluster
 from fauna_operator.model.dates import iso
-from fauna_operator.model.stores import BackupStore, S3Store
 from fauna_operator.policy import DEFAULT_POLICY
 from support.k8s.fake_jobs import CLUSTER_ID, backup, result
 

@@ -15,7 +15,8 @@ from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.controllers.restore.observe import observe as observe_restore
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.model import RestoreRequest, names
-from fauna_operator.model.backups import Backup, Record
+from fauna_operator.model.api.backup import Record
+from fauna_operator.model.backups import Backup
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.objects import Manifest
 from fauna_operator.policy import DEFAULT_POLICY

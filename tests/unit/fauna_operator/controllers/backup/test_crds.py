@@ -7,9 +7,9 @@ import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.database.model import DatabaseSpec
-from fauna_operator.controllers.schedule.plan import ScheduleRecord, ScheduleSpec
-from fauna_operator.model.backups import BackupSpec, Record
+from fauna_operator.model.api.backup import BackupSpec, Record
+from fauna_operator.model.api.database import DatabaseSpec
+from fauna_operator.model.api.schedule import ScheduleRecord, ScheduleSpec
 
 ROOT = Path(__file__).parents[5]
 MINIMAL = {"clusterRef": {"name": "orders"}}

@@ -45,10 +45,16 @@ def fields(struct: Any, prefix: str = "") -> set[str]:
     found = set()
     for field in msgspec.structs.fields(struct):
         found.add(prefix + field.encode_name)
-        for kind in (field.type, *get_args(field.type)):  # a Struct, possibly optional
-            if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-                found |= fields(kind, f"{prefix}{field.encode_name}.")
+        for kind in structs(field.type):
+            found |= fields(kind, f"{prefix}{field.encode_name}.")
     return found
+
+
+def structs(annotation: Any) -> list[type]:
+    """Return the Structs in a type, which may be optional, annotated or a map."""
+    if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
+        return [annotation]
+    return [each for inner in get_args(annotation) for each in structs(inner)]
 
 
 def properties(schema: dict[str, Any], prefix: str = "") -> set[str]:

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.model.api.cluster_members import DEFAULT_IMAGE
 from fauna_operator.model.conditions import find_condition
-from fauna_operator.model.desired import DEFAULT_IMAGE
 from fauna_operator.model.observed import Disk
 from fauna_operator.render.backups import parse_cluster
 from fauna_plugin import output

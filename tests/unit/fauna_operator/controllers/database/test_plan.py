@@ -3,15 +3,18 @@
 from fauna_operator.controllers.database.model import (
     Contents,
     Database,
-    DatabaseSpec,
     Observation,
-    Reference,
     SchemaDiff,
-    SchemaSpec,
     StageSchema,
     WriteDatabase,
 )
 from fauna_operator.controllers.database.plan import plan
+from fauna_operator.model.api.database import (
+    ClusterReference,
+    ConfigMapReference,
+    DatabaseSpec,
+    SchemaSpec,
+)
 
 FILES = {"main.fsl": "collection Book {}"}
 
@@ -19,11 +22,11 @@ FILES = {"main.fsl": "collection Book {}"}
 def actions(summary: str, *, protected: bool | None = None) -> tuple[object, ...]:
     """Return the actions that turn `typechecked` on, given the summary of the schema's diff."""
     spec = DatabaseSpec(
-        Reference("orders"),
+        ClusterReference("orders"),
         "shop",
         typechecked=True,
         protected=protected,
-        schema=SchemaSpec(Reference("files")),
+        schema=SchemaSpec(ConfigMapReference("files")),
     )
     contents = Contents({"typechecked": False}, frozenset(), (), SchemaDiff(FILES, 7, summary))
     return plan(Database("shop", "default", 1, spec), Observation(contents=contents)).actions

@@ -13,8 +13,8 @@ from fauna_operator.controllers.backup import plan as backup_plan
 from fauna_operator.controllers.backup.model import Observation
 from fauna_operator.controllers.restore import plan as restore_plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreRequest
+from fauna_operator.model.api.stores import BackupStore
 from fauna_operator.model.backups import Backup, SourceCluster
-from fauna_operator.model.stores import BackupStore
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import backups
 from fauna_operator.render.listing import listing_pod

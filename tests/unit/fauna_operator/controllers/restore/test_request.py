@@ -14,9 +14,9 @@ import yaml
 
 from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
 from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
+from fauna_operator.model.api.restore import ExternalBackup, RestoreSpec
+from fauna_operator.model.api.stores import BackupStore, S3Credentials, S3Store
 from fauna_operator.model.backups import Backup
-from fauna_operator.model.restores import ExternalBackup, RestoreSpec
-from fauna_operator.model.stores import BackupStore, S3Store, StoreCredentials
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
@@ -281,9 +281,7 @@ def test_finished_restore_takes_no_action() -> None:
 
 
 def job_spec(**overrides: Any) -> RestoreJobSpec:
-    store = BackupStore(
-        s3=S3Store("b", "p", endpoint="http://h:1", credentials=StoreCredentials("s"))
-    )
+    store = BackupStore(s3=S3Store("b", "p", endpoint="http://h:1", credentials=S3Credentials("s")))
     return msgspec.structs.replace(
         RestoreJobSpec(
             "x-restore", "c4", 4, ID, 2, ExternalBackup(store, ID, "b1"), None, "", 77, "1h", None

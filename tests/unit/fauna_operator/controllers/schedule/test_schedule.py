@@ -13,13 +13,10 @@ from hypothesis import strategies as st
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cron import CronSchedule, InvalidSchedule
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
-from fauna_operator.controllers.schedule.retention import (
-    Retention,
-    ScheduledBackup,
-    backups_to_delete,
-)
+from fauna_operator.controllers.schedule.retention import ScheduledBackup, backups_to_delete
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import names
+from fauna_operator.model.api.schedule import Retention
 from fauna_operator.model.dates import iso
 from support.k8s.api_faults import Crash
 from support.k8s.fake_jobs import CLUSTER, NAMESPACE, BackupEnvironment, backup, new_environment

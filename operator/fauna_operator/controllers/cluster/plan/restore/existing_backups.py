@@ -12,10 +12,10 @@ or if the spec does not ask for a check.
 
 from fauna_operator.controllers.cluster.plan.view import Outcome, View
 from fauna_operator.model import Create, Delete, Job, names
+from fauna_operator.model.api.cluster_status import BootstrapSource
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.enums import ConditionType, Reason
-from fauna_operator.model.identity import BootstrapSource
 from fauna_operator.model.results.jobs import SearchResult
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.ownership import conflict_message

@@ -31,16 +31,13 @@ from fauna_operator.controllers.cluster.plan.standby import may_reseed
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity, Pvc
+from fauna_operator.model.api.cluster_status import RestoreOrigin
+from fauna_operator.model.api.restore import ExternalBackup
 from fauna_operator.model.dates import iso
 from fauna_operator.model.enums import Reason, RestorePhase
-from fauna_operator.model.identity import RestoreOrigin
 from fauna_operator.model.names import RESTORE
 from fauna_operator.model.problems import PERSISTENT_REASONS
-from fauna_operator.model.restores import (
-    CLUSTER_OWNED_PHASES,
-    ExternalBackup,
-    RestoreRequest,
-)
+from fauna_operator.model.restores import CLUSTER_OWNED_PHASES, RestoreRequest
 from fauna_operator.model.results.jobs import RestoreResult
 from fauna_operator.render.customize import SUPERSEDED, supersedes
 from fauna_operator.render.restores import (

@@ -24,9 +24,10 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 )
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
 from fauna_operator.model import Action, Create, MemberResponse, Pod
+from fauna_operator.model.api.restore import DataLoss
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.enums import Reason, RestorePhase
-from fauna_operator.model.restores import DataLoss, RestoreRequest
+from fauna_operator.model.restores import RestoreRequest
 from fauna_operator.render import member_pod
 
 LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election

@@ -27,7 +27,7 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
     Watermark,
 )
-from fauna_operator.model.restores import Confirm, DataLoss
+from fauna_operator.model.api.restore import Confirm, DataLoss
 from fauna_operator.policy import DEFAULT_POLICY
 from fauna_operator.render import member_pod
 

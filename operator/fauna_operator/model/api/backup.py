@@ -1,0 +1,269 @@
+"""The FaunaBackup resource."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal
+
+import msgspec
+
+from fauna_operator.model.api.common import (
+    Condition,
+    DnsLabel,
+    Duration,
+    Int32,
+    Int64,
+    Time,
+    has_foreign_status,
+)
+from fauna_operator.model.api.markers import (
+    UNVALIDATED,
+    Column,
+    CustomResource,
+    KeyedBy,
+    Length,
+    OneOf,
+    Range,
+    Rule,
+    marked,
+)
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.enums import BackupPhase
+
+Verify = Literal["None", "Checksum", "Restore"]
+
+
+class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
+    """A reference to a FaunaCluster in the same namespace."""
+
+    name: Annotated[DnsLabel, Length(min=1, max=40)]
+    """The name of a FaunaCluster in the same namespace."""
+
+
+class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The backup to take. The spec is immutable."""
+
+    cluster_ref: ClusterRef
+    """The FaunaCluster to back up."""
+
+    storage: BackupStore | None = None
+    """Where to store the backup. Set exactly one of `s3`, `gcs`, `azure` and `pvc`. If omitted, the
+    cluster's `spec.backup.storage` is used. Any other storage requires
+    `spec.backup.allowStorageOverride` in the cluster."""
+
+    target: Literal["PreferReplica", "Leader"] = "PreferReplica"
+    """The member to read from. `PreferReplica` uses the leader only when no other member is
+    available."""
+
+    verify: Verify = "Checksum"
+    """How the backup is verified before it is marked Completed. `Checksum` reads every part back.
+    `Restore` also restores the backup into a scratch directory and compares state hashes. With
+    `Restore`, and in a scheduled backup also with `Checksum`, the recent log archive is replayed.
+    See `status.archiveCheck`."""
+
+    timeout: Annotated[
+        Duration,
+        Rule(
+            "duration(self) >= duration('1m') && duration(self) <= duration('168h')",
+            "timeout must be between 1m and 168h",
+        ),
+    ] = "6h"
+    """How long the backup may wait to start, and then how long it may run, including retries. It
+    must be between 1m and 168h."""
+
+    backoff_limit: Annotated[Int32, Range(min=0, max=10)] = 3
+    """The number of retries after a failed attempt."""
+
+    bandwidth_mib_per_second: Annotated[Int32, Range(min=0, max=100_000)] = msgspec.field(
+        name="bandwidthMiBPerSecond", default=0
+    )
+    """The maximum read or write rate of each step, in MiB per second. 0 means no limit."""
+
+    deletion_policy: Literal["Delete", "Retain"] = "Delete"
+    """What happens to the stored data when the FaunaBackup is deleted. `Delete` removes it and
+    `Retain` keeps it."""
+
+    allow_unhealthy_cluster: bool = False
+    """Attempt the backup even if the cluster's Available condition is not True."""
+
+
+class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The facts about a backup that are persisted in its status.
+
+    The fields up to `started_at` are written before the Job is created, and the rest when it ends.
+    The image, pod template and storage are copied from the cluster, so that the data can still be
+    deleted after the cluster is gone.
+    """
+
+    backup_id: str = msgspec.field(name="backupID", default="")
+    """The ID of the backup in the storage location. It never changes."""
+
+    cluster_id: str = msgspec.field(name="clusterID", default="")
+    """The ID of the cluster that was backed up."""
+
+    incarnation: int = 0
+    """The cluster's incarnation at the time of the backup."""
+
+    image: str = ""
+    """The container image of the backup's Jobs. It is recorded so that the data can be deleted
+    after the cluster is gone."""
+
+    image_pull_policy: str = ""
+    """The image pull policy of the backup's Jobs."""
+
+    image_pull_secrets: tuple[str, ...] = ()
+    """The image pull Secrets of the backup's Jobs."""
+
+    pod_template: Mapping[str, Any] = {}
+    """The cluster's pod template for backups at the start of this backup. The Job that deletes the
+    data uses it if the cluster no longer exists."""
+
+    storage: Annotated[BackupStore, UNVALIDATED] | None = None
+    """The storage location that the backup uses, in the same form as `spec.storage`."""
+
+    uri: str = ""
+    """The URI of the backup's data."""
+
+    started_at: Time = ""
+    """The time when the backup started."""
+
+    attempts: int = 0
+    """The number of attempts made."""
+
+    completed_at: Time = ""
+    """The time when the backup completed or failed. For a verified inherited backup, it is the time
+    when the original backup was started."""
+
+    member: str = ""
+    """The member that the snapshot was read from."""
+
+    snapshot_index: Int64 = 0
+    """The Raft index of the last entry in the backup."""
+
+    snapshot_term: Int64 = 0
+    """The Raft term of the last entry in the backup."""
+
+    snapshot_time: Time = ""
+    """The time of the last write in the backup. For an idle cluster, it is earlier than
+    `startedAt`."""
+
+    size_bytes: Int64 = 0
+    """The uncompressed size of the data, in bytes."""
+
+    stored_bytes: Int64 = 0
+    """The compressed size in the storage location, in bytes."""
+
+    size: str = ""
+    """The size in human-readable form."""
+
+    parts: int = 0
+    """The number of data files in the backup."""
+
+    document_count: Int64 = 0
+    """The number of documents in the backup."""
+
+    state_hash: str = ""
+    """The hash of the database state in the backup."""
+
+    manifest_sha256: str = msgspec.field(name="manifestSHA256", default="")
+    """The SHA-256 digest of the backup's manifest."""
+
+    verified: Annotated[str, OneOf("None", "Checksum", "Restore")] = ""
+    """The verification that the backup has passed."""
+
+    verified_at: Time = ""
+    """The time when the backup was verified."""
+
+    archive_check: Annotated[str, OneOf("Intact", "Damaged", "Incomplete")] = ""
+    """The outcome of replaying the log archive since the two previous backups. It does not affect
+    this backup. Absent if the archive was not to be checked."""
+
+    archive_check_message: str = ""
+    """What the check of the log archive found, or why it stopped early."""
+
+    error: str = ""
+    """The reason why the backup failed."""
+
+    inherited: bool = False
+    """Whether this resource stands for the backup that its annotation `fauna.dev/record` describes.
+    Its Job then verifies that backup and takes no new one."""
+
+    @classmethod
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Record":
+        """Return the record in a FaunaBackup's status, unless that belongs to another UID."""
+        status = {} if has_foreign_status(resource) else resource.get("status") or {}
+        return msgspec.convert(status, cls)
+
+    @property
+    def is_rejected_claim(self) -> bool:
+        """Whether no data of the earlier resource was found. It says nothing about the cluster."""
+        return self.inherited and self.phase == BackupPhase.FAILED
+
+    @property
+    def phase(self) -> BackupPhase:
+        """The phase that the timestamps and the error imply. It only moves forward."""
+        if self.completed_at:
+            return BackupPhase.FAILED if self.error else BackupPhase.COMPLETED
+        return BackupPhase.RUNNING if self.started_at else BackupPhase.PENDING
+
+
+@marked(
+    Rule(
+        "!has(oldSelf.phase) || oldSelf.phase != 'Completed' || !has(self.phase)"
+        " || self.phase in ['Completed', 'Deleting']",
+        "a completed backup cannot return to an earlier phase",
+    ),
+    Rule(
+        "!has(oldSelf.backupID) || !has(self.backupID) || self.backupID == oldSelf.backupID",
+        "status.backupID is immutable once set",
+    ),
+)
+class BackupStatus(Record, frozen=True, rename="camel", omit_defaults=True):
+    """The progress and result of the backup."""
+
+    observed_generation: Int64 = 0
+    """The `metadata.generation` that this status describes."""
+
+    observed_uid: str = msgspec.field(name="observedUID", default="")
+    """The `metadata.uid` that this status describes. The operator discards a status that a restore
+    tool has copied from another resource."""
+
+    reported_phase: BackupPhase | None = msgspec.field(name="phase", default=None)
+    """The phase of the backup."""
+
+    conditions: Annotated[tuple[Condition, ...], KeyedBy("type")] = ()
+    """The backup's conditions, Succeeded and Verified."""
+
+
+FAUNA_BACKUP = CustomResource(
+    kind="FaunaBackup",
+    short_name="fbackup",
+    description=(
+        "A FaunaBackup is one backup of a FaunaCluster, stored in an object store or on a volume."
+    ),
+    spec=Annotated[
+        BackupSpec, Rule("self == oldSelf", "spec is immutable; create another FaunaBackup")
+    ],
+    status=BackupStatus,
+    rules=(
+        Rule(
+            "self.metadata.name.size() <= 52",
+            "the name must be at most 52 characters long, because Job names are derived from it",
+        ),
+        Rule(
+            "self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
+            "the name must not contain dots, because Job names are derived from it",
+        ),
+    ),
+    columns=(
+        Column("Cluster", ".spec.clusterRef.name"),
+        Column("Phase", ".status.phase"),
+        Column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
+        Column("Size", ".status.size"),
+        Column("Index", ".status.snapshotIndex", "integer"),
+        Column("Snapshot", ".status.snapshotTime", "date"),
+        Column("Verified", '.status.conditions[?(@.type=="Verified")].reason'),
+        Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Member", ".status.member", wide=True),
+        Column("Message", '.status.conditions[?(@.type=="Ready")].message', wide=True),
+        Column("URI", ".status.uri", wide=True),
+    ),
+)

@@ -1,0 +1,278 @@
+"""The parts of a FaunaCluster's spec that move data: the bootstrap, backups and standbys."""
+
+from typing import Annotated
+
+import msgspec
+
+from fauna_operator.model.api.common import (
+    BackupId,
+    ClusterId,
+    Duration,
+    Int64,
+    Sha256,
+    TargetTime,
+    Time,
+)
+from fauna_operator.model.api.markers import (
+    OPTIONAL,
+    REQUIRED,
+    Length,
+    OneOf,
+    Pattern,
+    Range,
+    Rule,
+    marked,
+)
+from fauna_operator.model.api.stores import BackupStore
+
+ConfirmationCode = Annotated[str, Length(max=16), Pattern("^(primary|standby)-[0-9a-f]{8}$")]
+
+
+@marked(
+    Rule(
+        "!has(self.targetTime) || !has(self.targetIndex)",
+        "set at most one of targetTime and targetIndex",
+    )
+)
+class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
+    """The backup from which to create the cluster. See `ExternalBackup` for the defaults."""
+
+    storage: Annotated[BackupStore, REQUIRED] = BackupStore()
+    """The location of the backup. Set exactly one of `s3`, `gcs`, `azure` and `pvc`."""
+
+    cluster_id: Annotated[ClusterId, OPTIONAL] = msgspec.field(name="clusterID", default="")
+    """The ID of the cluster that was backed up. It is the directory below the storage prefix, and
+    `status.clusterID` of the FaunaBackup. It is needed only if the name is ambiguous."""
+
+    backup_id: Annotated[BackupId, OPTIONAL] = msgspec.field(name="backupID", default="")
+    """The ID of the backup. It is the directory below the cluster ID, and `status.backupID` of the
+    FaunaBackup. If omitted, the best backup for the target is selected, and the target defaults to
+    `latest`."""
+
+    cluster_name: Annotated[str, Length(min=1, max=128), OPTIONAL] = ""
+    """The name of the cluster that was backed up, as `NAME` or `NAMESPACE/NAME`. `faunadb
+    list-backups` lists the names. It can be omitted if the storage holds only one cluster, or one
+    with the name and namespace of the target."""
+
+    incarnation: Annotated[int, Range(min=1), OPTIONAL] = 0
+    """Restore only from this incarnation. By default, the target time selects the incarnation, and
+    `latest` selects the newest one."""
+
+    manifest_sha256: Annotated[Sha256, OPTIONAL] = msgspec.field(name="manifestSHA256", default="")
+    """Refuse the backup unless its manifest has this digest, which is `status.manifestSHA256` of
+    the FaunaBackup."""
+
+    target_time: Annotated[TargetTime, OPTIONAL] = ""
+    """Restore to this point in time (RFC 3339), or to the `latest` recoverable point, by replaying
+    the log archive on top of the backup. Cannot be combined with `targetIndex`."""
+
+    target_index: Annotated[Int64, Range(min=1)] | None = None
+    """Restore up to and including this Raft log index by replaying the log archive on top of the
+    backup. Log archiving must have been enabled. Cannot be combined with `targetTime`."""
+
+    accept_data_loss: bool = False
+    """Restore the latest recoverable point even if the store shows later writes that cannot be
+    restored, as after a gap or damage in the archive. It never allows an earlier cluster of the
+    same name to be selected."""
+
+    timeout: Duration = "12h"
+    """The time limit of the Job that restores the backup."""
+
+    @property
+    def requested(self) -> bool:
+        """Return whether the spec asks for a restore."""
+        return self.storage != BackupStore()
+
+
+class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
+    """The initial data of a cluster. It has no effect once the cluster is bootstrapped."""
+
+    restore: Annotated[BootstrapRestore, OPTIONAL] = BootstrapRestore()
+    """Initialize the cluster from a backup. The new cluster gets its own cluster ID."""
+
+    discard_volumes: Annotated[
+        tuple[
+            Annotated[
+                str, Length(max=36), Pattern("^[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}$")
+            ],
+            ...,
+        ],
+        Length(max=64),
+        OPTIONAL,
+    ] = ()
+    """Existing volumes that must not be adopted, as cluster IDs or PVC UIDs. They are quarantined,
+    not deleted. The new cluster gets another ID, so its own volumes never match. A PersistentVolume
+    without a PVC is listed by its own UID."""
+
+    existing_backups: Annotated[str, OneOf("Stop", "Restore", "Ignore")] = "Stop"
+    """What a new cluster does if `spec.backup.storage` holds the data of an earlier cluster with
+    the same namespace and name. `Stop` waits and reports what was found. `Restore` restores the
+    latest point of the newest such cluster once that has stopped archiving, and accepts the loss of
+    later writes. With both, the cluster starts empty if there is no such data, and waits while the
+    store cannot be read. `Ignore` starts empty without reading the store. The field can be changed
+    while the cluster waits."""
+
+
+class Archive(msgspec.Struct, frozen=True, rename="camel"):
+    """The settings for continuous log archiving, which enables point-in-time recovery."""
+
+    enabled: bool = False
+    """Run a log archiver for this cluster."""
+
+
+class AutoRestore(msgspec.Struct, frozen=True):
+    """The policy of restoring the latest recoverable point when every volume is gone."""
+
+    enabled: bool = False
+    """Restore the latest recoverable point when every volume is provably gone. Writes after that
+    point are lost. Members that are merely unreachable never cause a restore."""
+
+
+@marked(
+    Rule(
+        "!has(self.archive) || !self.archive.enabled || has(self.storage)",
+        "backup.archive requires backup.storage",
+    ),
+    Rule(
+        "!has(self.autoRestore) || !self.autoRestore.enabled || has(self.storage)",
+        "backup.autoRestore requires backup.storage",
+    ),
+)
+class Backups(msgspec.Struct, frozen=True, rename="camel"):
+    """The `spec.backup` block of a FaunaCluster."""
+
+    storage: BackupStore | None = None
+    """The storage for the log archive, and for FaunaBackups that do not specify their own. Set
+    exactly one of `s3`, `gcs`, `azure` and `pvc`."""
+
+    allow_storage_override: bool = False
+    """Let a FaunaBackup of this cluster name any other storage in its own `spec.storage`. Everyone
+    who may create a FaunaBackup can then copy all data to a store of their choice."""
+
+    archive: Archive = Archive()
+    """Continuous archiving of the Raft log to `spec.backup.storage`. Point-in-time recovery
+    requires it."""
+
+    auto_restore: AutoRestore = AutoRestore()
+    """Automatic recovery from `spec.backup.storage` after the loss of every member's volume."""
+
+
+@marked(
+    Rule(
+        "has(self.clusterName) || has(self.clusterID)",
+        "standby.source must set clusterName or clusterID",
+    )
+)
+class StandbySource(msgspec.Struct, frozen=True, rename="camel"):
+    """The cluster that a standby follows, and the store with its backups and its log archive."""
+
+    storage: BackupStore
+    """The source's `spec.backup.storage`, to which read access is enough. Set exactly one of `s3`,
+    `gcs`, `azure` and `pvc`."""
+
+    cluster_name: Annotated[
+        str, Length(max=128), Pattern("^[a-z0-9][-a-z0-9]*/[a-z0-9][-a-z0-9]*$"), OPTIONAL
+    ] = ""
+    """The source, as `NAMESPACE/NAME`."""
+
+    cluster_id: Annotated[ClusterId, OPTIONAL] = msgspec.field(name="clusterID", default="")
+    """The `status.clusterID` of the source. It is needed only if the name is ambiguous."""
+
+
+@marked(
+    Rule(
+        "has(self.token) || self.acceptDataLoss",
+        "standby.promote requires the source's demotion token, or acceptDataLoss, because the "
+        "source may still accept writes",
+    ),
+    Rule(
+        "!has(self.token) || !has(self.targetTime)",
+        "standby.promote.token cannot be combined with targetTime",
+    ),
+)
+class Promote(msgspec.Struct, frozen=True, rename="camel"):
+    """A request to make a standby writable."""
+
+    confirm: ConfirmationCode
+    """The standby's current `status.confirmationCode`. With any other value, the request has no
+    effect."""
+
+    token: Annotated[str, Length(min=1, max=512), OPTIONAL] = ""
+    """The `status.standby.demotionToken` of the demoted source. The promotion waits for the
+    source's last entry, so no acknowledged write is lost."""
+
+    accept_data_loss: bool = False
+    """Promote without a token. Writes that the source has not archived are lost, and nothing stops
+    a source that is still running. This also undoes a demotion."""
+
+    target_time: Annotated[
+        Time,
+        Length(max=40),
+        Pattern(r"^2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)$"),
+        OPTIONAL,
+    ] = ""
+    """Apply no transaction after this time (RFC 3339). The request is refused if the standby has
+    already passed it."""
+
+    force: bool = False
+    """Promote with the data that the standby has, even if the store is unreachable, the replayer is
+    not running or the replay has stopped. A `token` must still be reached."""
+
+
+class Demote(msgspec.Struct, frozen=True):
+    """A request to make a cluster that was promoted a standby again."""
+
+    confirm: ConfirmationCode
+    """The primary's current `status.confirmationCode`. With any other value, the request has no
+    effect."""
+
+
+class Reseed(msgspec.Struct, frozen=True, rename="camel"):
+    """When to replace a standby's data with a new copy from its source."""
+
+    after_gap: bool = False
+    """Reseed automatically if a gap or a damaged segment has stopped the replay for a minute, and
+    the source has a later backup."""
+
+    confirm: Annotated[ConfirmationCode, OPTIONAL] = ""
+    """Reseed once, if this is the standby's current `status.confirmationCode`."""
+
+    discard_writes: bool = False
+    """Let `confirm` reseed a demoted cluster, whose own writes may exist nowhere else."""
+
+
+@marked(
+    Rule(
+        "!has(self.reseed) || has(self.source) || (!self.reseed.afterGap"
+        " && !has(self.reseed.confirm))",
+        "standby.reseed requires standby.source",
+    )
+)
+class Standby(msgspec.Struct, frozen=True, rename="camel"):
+    """The settings of a standby. See `controllers/cluster/role.py` for the `confirm` fields."""
+
+    source: StandbySource | None = None
+    """The cluster to follow, which must archive its log. The standby reads only the store and never
+    connects to the source."""
+
+    delay: Annotated[
+        str,
+        Length(max=16),
+        Pattern("^([0-9]{1,6}[hms])+$"),
+        Rule("duration(self) <= duration('8760h')", "standby.delay must be at most 8760h"),
+        OPTIONAL,
+    ] = ""
+    """Apply only transactions that are older than this, such as `1h`. A new standby starts from the
+    newest backup that is old enough, or else the oldest."""
+
+    promote: Promote | None = None
+    """Make the standby writable, after it has applied everything in the store. The field has no
+    effect afterwards. Removing it earlier withdraws the request."""
+
+    demote: Demote | None = None
+    """Demote a cluster that was promoted earlier. Without this field, such a cluster stays writable
+    if an old manifest is applied again."""
+
+    reseed: Reseed = Reseed()
+    """Replace the standby's data with a new copy from the source. It serves no queries meanwhile,
+    and its old volumes are quarantined."""

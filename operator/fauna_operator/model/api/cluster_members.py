@@ -1,0 +1,426 @@
+"""The parts of a FaunaCluster's spec that describe the members, their repair and their updates."""
+
+from typing import Annotated, Any
+
+import msgspec
+
+from fauna_operator.model.api.common import (
+    CronExpression,
+    Duration,
+    DurationOrEmpty,
+    ObjectName,
+    ObjectNameOrEmpty,
+)
+from fauna_operator.model.api.markers import OPTIONAL, Length, OneOf, Pattern, Range, Rule, marked
+
+# `--member-image` overrides this. It is the only default that depends on the installation, and is
+# therefore not part of the CRD.
+DEFAULT_REPOSITORY, DEFAULT_TAG = "faunadb", "latest"
+DEFAULT_IMAGE = f"{DEFAULT_REPOSITORY}:{DEFAULT_TAG}"
+
+
+class Image(msgspec.Struct, frozen=True, rename="camel"):
+    """The container image of the members. `digest` takes precedence over `tag`."""
+
+    repository: Annotated[
+        str,
+        Length(min=1, max=255),
+        Rule(
+            "self.matches('^([^/@ ]+/)*[^/@ :]+$')",
+            "repository must not contain a tag or a digest; use image.tag or image.digest",
+        ),
+        OPTIONAL,
+    ] = DEFAULT_REPOSITORY
+    """The image name, without a tag. If omitted, the image that was installed with the operator is
+    used (the Helm value `memberImage`)."""
+
+    tag: Annotated[str, Pattern("^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$"), OPTIONAL] = DEFAULT_TAG
+    """The image tag. If omitted, the members run the operator's version, and an upgrade of the
+    operator starts a rolling update."""
+
+    digest: Annotated[str, Pattern("^(sha256:[0-9a-f]{64})?$")] = ""
+    """The image digest, as `sha256:<hex>`. It takes precedence over the tag."""
+
+    pull_policy: Annotated[str, OneOf("Always", "IfNotPresent", "Never")] = "IfNotPresent"
+    """The image pull policy."""
+
+    pull_secrets: Annotated[tuple[ObjectName, ...], Length(max=8)] = ()
+    """The names of image pull Secrets in the same namespace."""
+
+    @property
+    def reference(self) -> str:
+        """Return the value for a container's `image` field."""
+        suffix = f"@{self.digest}" if self.digest else f":{self.tag}"
+        return self.repository + suffix
+
+
+class VolumePolicy(msgspec.Struct, frozen=True, rename="camel"):
+    """The retention policy for the volumes of removed members."""
+
+    quarantine_for: Duration = "168h"
+    """How long the PVC of a removed member is kept before the operator deletes it. A change affects
+    only PVCs that are quarantined afterwards."""
+
+
+class AutoGrow(msgspec.Struct, frozen=True, rename="camel"):
+    """The automatic expansion of volumes that are nearly full."""
+
+    limit: Annotated[
+        str,
+        Length(max=32),
+        Rule("self == '' || isQuantity(self)", "autoGrow.limit must be a quantity, such as 100Gi"),
+    ] = ""
+    """The largest size to which a volume grows automatically, such as `100Gi`. If empty, volumes do
+    not grow automatically."""
+
+
+@marked(
+    Rule(
+        "!has(self.autoGrow) || !has(self.autoGrow.limit) || !isQuantity(self.autoGrow.limit)"
+        " || !isQuantity(self.size)"
+        " || !quantity(self.autoGrow.limit).isLessThan(quantity(self.size))",
+        "autoGrow.limit must not be less than size",
+    )
+)
+class Storage(msgspec.Struct, frozen=True, rename="camel"):
+    """The persistent volume of each member. Ephemeral storage is not supported."""
+
+    size: Annotated[
+        str,
+        Length(max=32),
+        Rule(
+            "isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))",
+            "size must be a positive quantity, such as 20Gi",
+        ),
+        Rule(
+            "!isQuantity(self) || !quantity(self).isLessThan(quantity('128Mi'))",
+            "size must be at least 128Mi, because a smaller volume has no room for the log "
+            "and its reserves",
+        ),
+    ]
+    """The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing it expands existing
+    volumes if their StorageClass allows expansion. Volumes never shrink."""
+
+    storage_class_name: Annotated[ObjectName, Length(min=1)] | None = None
+    """The StorageClass of the volumes. The operator replaces the members whose volume has another
+    class, one at a time. If omitted, new volumes use the default StorageClass and existing volumes
+    are kept."""
+
+    volume_policy: VolumePolicy = VolumePolicy()
+    """How the volumes of removed members are handled."""
+
+    auto_grow: AutoGrow = AutoGrow()
+    """Automatic expansion. When a volume is nearly full, the operator expands all volumes by half,
+    up to `limit`. It does not change `size`. The StorageClass must allow expansion."""
+
+
+@marked(
+    Rule(
+        "[self.requests, self.limits].all(each, each.all(name, isQuantity(string(each[name]))))",
+        "resources must be quantities, such as 500m or 2Gi",
+    ),
+    Rule(
+        "['cpu', 'memory'].all(name, !(name in self.requests && name in self.limits)"
+        " || !isQuantity(string(self.requests[name])) || !isQuantity(string(self.limits[name]))"
+        " || quantity(string(self.requests[name])).compareTo(quantity(string(self.limits[name])))"
+        " <= 0)",
+        "a request exceeds its limit; set both, because requests default to cpu 500m and memory "
+        "1Gi, and limits default to memory 1Gi",
+    ),
+)
+class Resources(msgspec.Struct, frozen=True, rename="camel"):
+    """The resource requests and limits of a member's container."""
+
+    requests: Annotated[dict[str, Annotated[str | int, Length(max=32)]], Length(max=8)] = (
+        msgspec.field(default_factory=lambda: {"cpu": "500m", "memory": "1Gi"})
+    )
+    """The resource requests, by resource name."""
+
+    limits: Annotated[dict[str, Annotated[str | int, Length(max=32)]], Length(max=8)] = (
+        msgspec.field(default_factory=lambda: {"memory": "1Gi"})
+    )
+    """The resource limits, by resource name."""
+
+
+class Scheduling(msgspec.Struct, frozen=True, rename="camel"):
+    """The scheduling constraints of member pods."""
+
+    node_anti_affinity: Annotated[str, OneOf("Required", "Preferred")] = "Required"
+    """`Required` never places two members on one node. `Preferred` allows it when there are too few
+    nodes. With `Required`, keep one spare node so that a failed member can be replaced."""
+
+    zone_spread: Annotated[str, OneOf("Required", "Preferred", "None")] = "Preferred"
+    """Whether members must, should or need not be spread across zones."""
+
+    zone_key: Annotated[
+        str,
+        Length(min=1, max=317),
+        Pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"),
+    ] = "topology.kubernetes.io/zone"
+    """The node label that identifies a node's zone."""
+
+    node_selector: dict[str, str] = {}
+    """The labels that a node must have to run a member."""
+
+    tolerations: Annotated[tuple[dict[str, Any], ...], Length(max=32)] = ()
+    """The tolerations of the member pods."""
+
+    priority_class_name: ObjectNameOrEmpty = ""
+    """The PriorityClass of the members, the Jobs and the archiver."""
+
+
+class InheritedMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Labels and annotations to add to the objects of a cluster."""
+
+    labels: Annotated[dict[str, Annotated[str, Length(max=63)]], Length(max=32), OPTIONAL] = {}
+    """The labels to add."""
+
+    annotations: Annotated[
+        dict[str, Annotated[str, Length(max=1024)]], Length(max=32), OPTIONAL
+    ] = {}
+    """The annotations to add."""
+
+
+class TemplateMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Labels and annotations to add to a pod."""
+
+    labels: Annotated[dict[str, str], OPTIONAL] = {}
+    """The labels to add."""
+
+    annotations: Annotated[dict[str, str], OPTIONAL] = {}
+    """The annotations to add."""
+
+
+class PodTemplate(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The additions and changes to one kind of pod.
+
+    `render/customize.py` merges this partial pod into the pods that the operator renders.
+    """
+
+    metadata: TemplateMetadata | None = None
+    """The metadata to add to the pods, and to their Job or Deployment. Keys that begin with
+    `fauna.dev/` are reserved."""
+
+    spec: Annotated[dict[str, Any], OPTIONAL] = {}
+    """Any fields of a pod's spec (see `kubectl explain pod.spec`), such as `serviceAccountName`,
+    `affinity`, `topologySpreadConstraints` and `volumes`. The entry of `containers` with the name
+    `faunadb` changes the operator's container, for example its `env` and `resources`. Other entries
+    add sidecars. Setting `securityContext`, even to `{}`, removes the default `runAsUser`,
+    `runAsGroup` and `fsGroup`."""
+
+
+class Server(msgspec.Struct, frozen=True, rename="camel"):
+    """The settings of the `faunadb serve` process. None selects the server's own default."""
+
+    log_level: Annotated[str, OneOf("info", "warning", "error")] = "info"
+    """The least severe level of the events that members log."""
+
+    log_format: Annotated[str, OneOf("text", "json")] = "text"
+    """The format of the members' log."""
+
+    query_timeout: (
+        Annotated[
+            Duration,
+            Rule(
+                "duration(self) >= duration('1s') && duration(self) <= duration('10m')",
+                "queryTimeout must be between 1s and 10m",
+            ),
+        ]
+        | None
+    ) = None
+    """The longest time that a query may take, whatever timeout its client requests: `1s` to `10m`.
+    If omitted, it is `10m`."""
+
+    slow_query_milliseconds: Annotated[int, Range(min=0, max=600_000)] | None = None
+    """Members log each query that takes at least this many milliseconds, without its values. 0
+    turns the slow-query log off. If omitted, it is 1000."""
+
+    election_timeout_milliseconds: Annotated[int, Range(min=500, max=10_000)] | None = None
+    """The shortest time without a message from the leader after which a member starts an election.
+    Members extend it when disks or the network are slow. A higher value tolerates longer pauses,
+    and delays every failover by as much. If omitted, it is 500."""
+
+    idle_timeout: (
+        Annotated[
+            Duration,
+            Rule(
+                "duration(self) >= duration('1s') && duration(self) <= duration('24h')",
+                "idleTimeout must be between 1s and 24h",
+            ),
+        ]
+        | None
+    ) = None
+    """The time after which an idle client connection is closed: `1s` to `24h`. If omitted, it is
+    `75s`."""
+
+    max_connection_age: (
+        Annotated[
+            Duration,
+            Rule(
+                "duration(self) >= duration('1s') && duration(self) <= duration('24h')",
+                "maxConnectionAge must be between 1s and 24h",
+            ),
+        ]
+        | None
+    ) = None
+    """The time after which a client is asked to use a new connection, so that new members receive
+    their share of the load: `1s` to `24h`. If omitted, there is no limit."""
+
+    shutdown_delay: Annotated[
+        Duration,
+        Rule(
+            "duration(self) >= duration('0s') && duration(self) <= duration('10m')",
+            "shutdownDelay must be between 0s and 10m",
+        ),
+    ] = "5s"
+    """How long a terminating member keeps serving while it is removed from the Services and its
+    clients reconnect: `0s` to `10m`. Increase it for a load balancer that is slow to remove
+    endpoints."""
+
+    shutdown_timeout: Annotated[
+        Duration,
+        Rule(
+            "duration(self) >= duration('0s') && duration(self) <= duration('10m')",
+            "shutdownTimeout must be between 0s and 10m",
+        ),
+    ] = "15s"
+    """How long requests in progress may take after the shutdown delay: `0s` to `10m`."""
+
+    query_cache_entries: Annotated[int, Range(min=0, max=1_000_000)] | None = None
+    """The most compiled queries that each member caches. If omitted, only their memory is limited,
+    in proportion to the member's memory limit."""
+
+    change_cache_keys: Annotated[int, Range(min=0, max=100_000_000)] | None = None
+    """The number of recently written keys that each member caches for event feeds and streams. If
+    omitted, it is 100000, which takes about 12 MB."""
+
+    log_retention_size: (
+        Annotated[
+            str,
+            Length(max=32),
+            Rule(
+                "isQuantity(self) && !quantity(self).isLessThan(quantity('0'))",
+                "logRetentionSize must be a quantity, such as 8Gi",
+            ),
+        ]
+        | None
+    ) = None
+    """The most log that a member keeps for lagging members and for the log archiver, such as `8Gi`.
+    A member that is short of disk space keeps less. If omitted, it is an eighth of the volume, and
+    at most `4Gi`."""
+
+    cors_origins: Annotated[
+        tuple[
+            Annotated[
+                str,
+                Length(max=300),
+                Pattern(r"^(\*|[a-z][a-z0-9+.-]*://([a-z0-9._-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?)$"),
+            ],
+            ...,
+        ],
+        Length(max=64),
+        OPTIONAL,
+    ] = ()
+    """The origins of the web pages that may use the client API, such as `https://app.example`, or
+    `*` for all. Only an origin that is listed by name may send requests with `credentials:
+    "include"`. If omitted, requests from web pages are refused. Other clients are not affected."""
+
+    jwks_allow: Annotated[
+        tuple[
+            Annotated[
+                str,
+                Length(max=253),
+                Pattern(
+                    "^(([a-z0-9]([-a-z0-9]*[a-z0-9])?[.])*[a-z]([-a-z0-9]*[a-z0-9])?|((25[0-5]"
+                    "|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]"
+                    "|[1-9]?[0-9])(/([12]?[0-9]|3[0-2]))?|[0-9a-f]*:[0-9a-f:]+(/[0-9]{1,3})?)$"
+                ),
+            ],
+            ...,
+        ],
+        Length(max=32),
+        OPTIONAL,
+    ] = ()
+    """Host names and networks, such as `sso.auth.svc` or `10.1.0.0/16`, from which members may
+    fetch the keys of access providers. Public addresses are always allowed. Every database's
+    administrator can send requests to these hosts."""
+
+    console: bool = True
+    """Whether members serve the web console at `/console/` on the client port. The console has only
+    the privileges of the secret that its user enters."""
+
+    http2: bool = True
+    """Whether members serve HTTP/2 on the client port, in addition to HTTP/1.1. The JavaScript
+    driver on Node.js and the streams of the JVM driver need it."""
+
+    typechecked: bool = True
+    """Whether queries and schema changes in the root database are type checked. A child database
+    inherits the value unless it has its own."""
+
+    pause_background_work: Annotated[bool, OPTIONAL] = False
+    """Stops index builds and the removal of expired history in all databases. Set it only while
+    background work makes leaders fail. Until it is unset, new indexes on large collections cannot
+    be queried, and deleted data keeps its disk space. If omitted, it is false."""
+
+
+class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
+    """The limits on the automatic replacement of lost members."""
+
+    enabled: bool = True
+    """Replace a member automatically when its volume is deleted, empty or corrupt, or its node no
+    longer exists."""
+
+    max_replacements_per_hour: Annotated[int, Range(min=0, max=10)] = 2
+    """The maximum number of automatic replacements in one hour."""
+
+    unreachable_after: Annotated[
+        DurationOrEmpty,
+        Rule(
+            "self == '' || duration(self) >= duration('20s')",
+            "unreachableAfter must be empty or at least 20s",
+        ),
+    ] = ""
+    """Also replace a member that the leader has been unable to reach for this long, such as `10m`,
+    even though its volume may be intact. The minimum is `20s`. If empty, unreachable members are
+    not replaced."""
+
+
+class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):
+    """The timing of rolling updates, and the order of the steps in a replacement."""
+
+    member_ready_timeout: Duration = "15m"
+    """How long an updated member may take to become Ready. After this time the rollout stops, and
+    the member is rolled back to the last working pod template. The time that it spends catching up
+    with the leader does not count."""
+
+    min_ready_seconds: Annotated[int, Range(min=0, max=3600)] = 15
+    """How many seconds an updated member must stay Ready before the next member is updated."""
+
+    allow_remove_first: bool = False
+    """If the new member in a replacement has had no node for 30 s, remove the old member first to
+    free its node. The cluster then has one member less until the new one has joined. The only
+    member of a cluster is never removed."""
+
+
+class MaintenanceWindow(msgspec.Struct, frozen=True, rename="camel"):
+    """The recurring period to which planned restarts are restricted."""
+
+    schedule: Annotated[CronExpression, OPTIONAL] = ""
+    """When the window opens: a cron expression with five fields (minute, hour, day of month, month
+    and day of week), or a macro such as `@weekly`. If omitted, members are restarted at any time.
+    """
+
+    duration: Annotated[
+        str,
+        Length(max=16),
+        Pattern("^([0-9]+[hms])+$"),
+        Rule(
+            "self.matches('^([0-9]{1,5}[hms])+$') && duration(self) >= duration('1m')",
+            "use at least 1m, with the units h, m and s, such as 1h30m",
+        ),
+    ] = "4h"
+    """How long the window stays open. The minimum is `1m`. An update that is not complete by then
+    continues in the next window."""
+
+    time_zone: Annotated[str, Length(min=1, max=64)] = "Etc/UTC"
+    """The IANA time zone of the schedule, such as `Europe/Zurich`."""

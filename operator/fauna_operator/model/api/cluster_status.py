@@ -1,0 +1,555 @@
+"""The status of a FaunaCluster.
+
+Two controllers write it, and each copies the other's fields unchanged. It is therefore kept in its
+JSON form, as a `TypedDict`. A field that is `DecodedAs` a Struct is read through that Struct.
+"""
+
+from typing import Annotated, TypedDict
+
+import msgspec
+
+from fauna_operator.model.api.common import Condition, Int32, Int64, Time
+from fauna_operator.model.api.markers import (
+    OPTIONAL,
+    REQUIRED,
+    UNVALIDATED,
+    DecodedAs,
+    KeyedBy,
+    Keywords,
+    Rule,
+    marked,
+)
+from fauna_operator.model.enums import ClusterPhase, OperationStep, OperationType, RestorePhase
+from fauna_operator.model.objects import Object
+
+
+class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
+    """The restore that created the current incarnation, and the member that starts it.
+
+    It is kept after completion because the PVCs of the earlier incarnation still exist.
+    """
+
+    restore: Annotated[str, OPTIONAL]
+    """The name of the FaunaRestore. It is empty for a copied volume."""
+
+    uid: Annotated[str, OPTIONAL]
+    """The UID of the FaunaRestore, or of the PVC of the copied volume."""
+
+    member: Annotated[int, OPTIONAL]
+    """The ID of the member that starts the incarnation."""
+
+    from_incarnation: Annotated[int, OPTIONAL]
+    """The incarnation that was replaced."""
+
+    from_survivor: Annotated[bool, OPTIONAL]
+    """True if the data came from a surviving member, and false if it came from a backup."""
+
+    min_timestamp_micros: Int64 = 0
+    """The lower bound for transaction timestamps in the new incarnation, in microseconds since the
+    Unix epoch."""
+
+    completed: bool = False
+    """Whether the restore has finished."""
+
+
+class BootstrapSource(msgspec.Struct, frozen=True, rename="camel"):
+    """The point in an earlier cluster's history that `existingBackups: Restore` has selected."""
+
+    cluster_id: str = msgspec.field(name="clusterID")
+    """The ID of the earlier cluster."""
+
+    backup_id: str = msgspec.field(name="backupID")
+    """The backup on top of which the log archive is replayed."""
+
+    index: Int64
+    """The index of the last log entry that is restored."""
+
+    time: str
+    """The time of the last transaction that is restored."""
+
+    subfolder: str = ""
+    """The `status.backupSubpath` of the earlier cluster, if it had one."""
+
+
+class StandbyStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The `status.standby` of a FaunaCluster."""
+
+    archive: str = ""
+    """The folder of the log archive that the standby follows. It is absent while a demoted cluster
+    has writes of its own."""
+
+    lag_seconds: Int64 | None = None
+    """The age of the data that the standby serves, including `spec.standby.delay`. It is updated
+    when it has changed by 10 s plus a tenth of the backlog. The members' metrics have the exact
+    value."""
+
+    demotion_token: str = ""
+    """The token with which another standby can be promoted without losing a write. It appears when
+    the demoted cluster's last entry is archived."""
+
+
+class PromotionStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The `status.promotion` of a FaunaCluster."""
+
+    time: str
+    """When the cluster became writable."""
+
+    last_transaction_time: str
+    """The time of the last transaction before the promotion. Later transactions of the source are
+    not in this cluster."""
+
+    backup_name: str = ""
+    """The FaunaBackup that the operator created after the promotion."""
+
+
+class RoleStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The fields of a FaunaCluster's status that describe its role."""
+
+    role: str = ""  # "" until a leader has responded
+    confirmation_code: str = ""
+    standby: StandbyStatus | None = None  # None unless the role is Standby
+    promotion: PromotionStatus | None = None  # the latest one, even if a demotion followed it
+
+    @property
+    def follows_source(self) -> bool:
+        """Whether the cluster is a standby whose data all came from its source."""
+        return self.standby is not None and bool(self.standby.archive)
+
+    @property
+    def awaits_token(self) -> bool:
+        """Whether the cluster is demoted, and its token is not published yet."""
+        return self.standby is not None and not (self.follows_source or self.standby.demotion_token)
+
+    def is_confirmed(self, code: str) -> bool:
+        """Return whether a request with this `confirm` is meant for the cluster as it is now."""
+        return bool(code) and code == self.confirmation_code
+
+
+def stored_role(status: object) -> RoleStatus:
+    """Return the role fields of a status. They are empty if they are malformed."""
+    try:
+        return msgspec.convert(status, RoleStatus)
+    except msgspec.ValidationError:
+        return RoleStatus()
+
+
+class Upgrade(msgspec.Struct, frozen=True, rename="camel"):
+    """The `status.upgrade` of a cluster that has had its turn after an operator upgrade."""
+
+    template: Annotated[str, OPTIONAL]
+    """The hash of the new pod template."""
+
+    state: Annotated[str, OPTIONAL]
+    """`Rolling` while the cluster has its turn, `Suspended` while it waits for another, or
+    `Failed`, which halts the upgrade of the other clusters."""
+
+    started_at: Annotated[Time, OPTIONAL]
+    """When the cluster's latest turn began."""
+
+    @classmethod
+    def from_status(cls, status: Object) -> "Upgrade | None":
+        """Return the upgrade in a FaunaCluster's status, or None if it has no valid one."""
+        try:
+            return msgspec.convert(status.get("upgrade"), cls)
+        except msgspec.ValidationError:
+            return None
+
+
+class RecoveryStatus(TypedDict, total=False):
+    """The `status.recovery` of a FaunaCluster."""
+
+    restore: str
+    """The name of the FaunaRestore."""
+
+    phase: Annotated[RestorePhase, UNVALIDATED]
+    """The phase of the FaunaRestore."""
+
+
+class RestoredStatus(TypedDict, total=False):
+    """The `status.restored` of a FaunaCluster."""
+
+    index: Int64
+    """The Raft index of the last restored entry."""
+
+    term: Int64
+    """The Raft term of the last restored entry."""
+
+    stateHash: str
+    """The hash of the restored database state."""
+
+    clusterID: str
+    """The ID of the cluster that was backed up."""
+
+    backupID: str
+    """The ID of the backup that was restored."""
+
+
+class WatermarkStatus(TypedDict, total=False):
+    """An entry of `status.memberWatermarks`."""
+
+    memberID: Annotated[str, REQUIRED]
+    """The ID of the member."""
+
+    index: Int64
+    """The highest Raft log index observed on the member."""
+
+    timestampCeilingMicros: Int64
+    """The highest timestamp ceiling observed on the member, in microseconds since the
+    Unix epoch."""
+
+    observedAt: Time
+    """The time of the observation."""
+
+
+class ConfigurationStatus(TypedDict, total=False):
+    """The `status.configuration` of a FaunaCluster."""
+
+    incarnation: int
+    """The incarnation in which the configuration was committed."""
+
+    term: Int64
+    """The Raft term of the configuration entry."""
+
+    index: Int64
+    """The Raft index of the configuration entry."""
+
+
+class MemberStatus(TypedDict, total=False):
+    """An entry of `status.members`."""
+
+    name: Annotated[str, REQUIRED]
+    """The name of the member's pod."""
+
+    memberID: str
+    """The member's ID in the Raft configuration."""
+
+    claimName: str
+    """The name of the member's PVC."""
+
+    volumeState: str
+    """The free space on the member's volume: Healthy, NearlyFull or Full. It is empty until the
+    member has reported it."""
+
+    node: str
+    """The node that runs the member's pod."""
+
+    role: str
+    """The member's Raft role, such as Leader, Voter or Learner."""
+
+    state: str
+    """The member's state, such as Member, CatchingUp, DiskStalled, Isolated (cut off from the
+    leader), Starting, Waiting (to join), Unreachable, Unschedulable, Quarantined (its data
+    directory is unusable), Removed, NoPod or NoVolume, or the reason that its pod is not running,
+    such as ImagePullBackOff."""
+
+    pendingReplacement: str
+    """Why the member is going to be replaced: Requested if it is listed in `spec.replaceMembers`,
+    or StorageClass if its volume has another class."""
+
+    problem: str
+    """Why the member's pod is not running, as Kubernetes reports it."""
+
+    ready: bool
+    """Whether the member's pod is Ready."""
+
+    version: str
+    """The database version that the member reports."""
+
+
+class Operation(TypedDict, total=False):
+    """The `status.operation` of a FaunaCluster."""
+
+    type: Annotated[OperationType, UNVALIDATED]
+    """The kind of operation: Bootstrap, AddMember, RemoveMember, ReplaceMember, Rollout or
+    Hibernate."""
+
+    step: Annotated[OperationStep, UNVALIDATED]
+    """The current step of the operation."""
+
+    member: str
+    """The name of the member that the step applies to."""
+
+    startedAt: Time
+    """The time when the operation started."""
+
+    blockedBy: str
+    """What the operation is waiting for, if anything."""
+
+
+class CaRotationStatus(TypedDict, total=False):
+    """The `status.tls.rotation` of a FaunaCluster."""
+
+    phase: str
+    """`Trusting` adds the new CA, `Reissuing` replaces the certificates, and `Dropping` removes the
+    old CA."""
+
+    newCAFingerprint: str
+    """The SHA-256 fingerprint of the new CA."""
+
+    switchAt: Time
+    """The time from which members may use the new CA. Clients must have loaded it by then. It is
+    set once the new CA is published."""
+
+    waitingFor: list[str]
+    """The pods, Secrets and ConfigMaps that this phase waits for."""
+
+
+class TlsStatus(TypedDict, total=False):
+    """The `status.tls` of a FaunaCluster."""
+
+    caFingerprint: str
+    """The SHA-256 fingerprint of the CA that signs new certificates."""
+
+    caExpiresAt: Time
+    """When that CA expires."""
+
+    certificatesExpireAt: Time
+    """When the first of the certificates in the members' Secrets expires."""
+
+    observedRequest: str
+    """The last `spec.tls.caRotation.requestedAt` that was acted on."""
+
+    rotation: CaRotationStatus
+    """The CA rotation in progress. It is absent if there is none."""
+
+
+class RootSecretStatus(TypedDict, total=False):
+    """The `status.rootSecret` of a FaunaCluster."""
+
+    generation: Int64
+    """The version of the set of valid root secrets. It rises when a secret is added or removed."""
+
+    loadedGeneration: Int64
+    """The last generation that all running members had loaded."""
+
+    overlapEndsAt: Time
+    """When the last previous root secret stops working, if there is one."""
+
+
+class QuarantinedVolume(TypedDict, total=False):
+    """An entry of `status.quarantinedVolumes`."""
+
+    name: Annotated[str, REQUIRED]
+    """The name of the PVC."""
+
+    deleteAfter: str
+    """The time after which the operator deletes the PVC. Without a time, the PVC is kept until you
+    delete it."""
+
+
+# `from` is a keyword, so this entry of `status.backup.recoverableRanges` cannot be a class.
+RecoverableRange = TypedDict(
+    "RecoverableRange",
+    {
+        "from": Annotated[Time, Keywords(description="The first time of the range.")],
+        "to": Annotated[
+            Time,
+            Keywords(
+                description="The last time of the range. It equals the first time for a backup "
+                "that no archived log follows."
+            ),
+        ],
+    },
+)
+
+
+class BackupSummary(TypedDict, total=False):
+    """The `status.backup` of a FaunaCluster, which the archive controller writes."""
+
+    firstRecoverableTime: Time
+    """The earliest time to which the cluster can be restored."""
+
+    lastRecoverableTime: Time
+    """The latest time to which the cluster can be restored. While the log is being archived, this
+    field is updated about once a minute."""
+
+    recoverableRanges: list[RecoverableRange]
+    """The recoverable times in ascending order. A time between two ranges cannot be restored. Only
+    the oldest range and the 19 newest ones are listed."""
+
+    checkedTime: Time
+    """The time when the recoverable times were computed from the objects in the store."""
+
+    checkedStore: str
+    """A hash of the cluster ID and the storage settings that the recoverable times apply to. The
+    times are removed when either changes."""
+
+    baseBackupAttempts: int
+    """The number of base backups that the operator has started since the cluster was last
+    recoverable. Each one doubles the delay before the next."""
+
+    lastBaseBackupTime: Time
+    """The time when the operator last started such a backup."""
+
+    lastSuccessfulName: str
+    """The name of the most recent completed backup."""
+
+    lastSuccessfulTime: Time
+    """The time when the most recent completed backup finished."""
+
+    lastFailedName: str
+    """The name of the most recent failed backup."""
+
+    lastFailedTime: Time
+    """The time when the most recent failed backup failed."""
+
+    lastVerifiedTime: Time
+    """The time when a backup was last verified."""
+
+
+@marked(
+    Rule(
+        "!has(oldSelf.clusterID) || !has(self.clusterID) || self.clusterID == oldSelf.clusterID",
+        "status.clusterID is immutable once set",
+    ),
+    Rule(
+        "!has(oldSelf.bootstrapped) || !oldSelf.bootstrapped || !has(self.bootstrapped)"
+        " || self.bootstrapped",
+        "status.bootstrapped cannot change from true to false",
+    ),
+    Rule(
+        "!has(oldSelf.incarnation) || !has(self.incarnation)"
+        " || self.incarnation >= oldSelf.incarnation",
+        "status.incarnation cannot decrease",
+    ),
+)
+class ClusterStatus(TypedDict, total=False):
+    """The most recently observed state of the cluster."""
+
+    observedGeneration: Int64
+    """The `metadata.generation` that this status describes."""
+
+    observedUID: str
+    """The `metadata.uid` that this status describes. The operator discards a status that a restore
+    tool has copied from another resource."""
+
+    phase: Annotated[ClusterPhase, UNVALIDATED]
+    """A one-word summary of the cluster's state, such as Running, Scaling, Degraded or QuorumLost.
+    Use the conditions in automation."""
+
+    clusterID: str
+    """The random ID that the cluster received when it was created. It never changes."""
+
+    incarnation: int
+    """A counter that increases with each in-place restore or quorum recovery. Members reject peers
+    from another incarnation."""
+
+    bootstrapMemberID: int
+    """The ID of the member that starts the current incarnation. The other members join it."""
+
+    nextMemberID: int
+    """The ID that the next new member will receive. Member IDs are never reused."""
+
+    bootstrapped: bool
+    """Whether the Raft cluster has been initialized. The operator never initializes a cluster
+    twice."""
+
+    initAttempts: int
+    """The number of times that the operator has tried to initialize the Raft cluster."""
+
+    appliedRestores: list[str]
+    """The last 256 FaunaRestores that were applied to this data, as the name and a hash of the
+    source. A FaunaRestore in this list is never carried out again."""
+
+    backupSubpath: str
+    """The subfolder of the backup storage that holds this cluster's backups and log archive. It is
+    set only if the cluster started from copied volumes."""
+
+    bootstrapSource: Annotated[Object, DecodedAs(BootstrapSource)]
+    """The point that `spec.bootstrap.existingBackups` selected as the initial data."""
+
+    role: str
+    """`Primary` or `Standby`, as the leader last reported it. A standby refuses writes."""
+
+    confirmationCode: str
+    """The value that a request in `spec.standby` must have as its `confirm`. It changes with every
+    promotion, demotion, reseed, restore and quorum recovery."""
+
+    standby: Annotated[Object, DecodedAs(StandbyStatus)]
+    """The state of a standby. The condition Replaying shows its health."""
+
+    promotion: Annotated[Object, DecodedAs(PromotionStatus)]
+    """The cluster's latest promotion."""
+
+    restartedAt: str
+    """The last value of `spec.restartedAt`, even if that has been removed."""
+
+    nextMaintenanceWindow: Time
+    """When the next maintenance window opens, if the spec has one."""
+
+    upgrade: Annotated[Object, DecodedAs(Upgrade)]
+    """The rolling update that an operator upgrade has caused, from the cluster's turn until all
+    members are stable."""
+
+    restoreOrigin: Annotated[Object, DecodedAs(RestoreOrigin)]
+    """How the current incarnation started, if a FaunaRestore or a copied volume started it."""
+
+    recovery: RecoveryStatus
+    """The FaunaRestore that is in progress on this cluster, if any."""
+
+    restored: RestoredStatus
+    """The position reached by the most recent restore from a backup."""
+
+    memberWatermarks: Annotated[list[WatermarkStatus], KeyedBy("memberID")]
+    """The furthest log position observed on each member, updated about once a minute. A recovery
+    uses it to avoid issuing a timestamp twice."""
+
+    replicas: Int32
+    """The current number of members."""
+
+    image: str
+    """The image that `spec.image` resolves to, including any defaults."""
+
+    selector: str
+    """The label selector of the member pods, for the scale subresource."""
+
+    readyReplicas: Int32
+    """The number of members whose pod is Ready."""
+
+    updatedReplicas: Int32
+    """The number of members that run the current pod template."""
+
+    voters: int
+    """The number of voters in the committed Raft configuration."""
+
+    healthyVoters: int
+    """The number of voters that are in contact with the leader, including the leader."""
+
+    learners: int
+    """The number of non-voting members: read replicas, and new members that are catching up."""
+
+    leader: str
+    """The pod name of the current Raft leader."""
+
+    term: Int64
+    """The current Raft term. It increases with every leader election."""
+
+    configuration: ConfigurationStatus
+    """The log position of the committed Raft membership configuration."""
+
+    members: Annotated[list[MemberStatus], KeyedBy("name")]
+    """The state of each member."""
+
+    operation: Operation
+    """The operation in progress. It is absent when the cluster is idle."""
+
+    tls: TlsStatus
+    """The cluster's own CA and the certificates that it signs."""
+
+    rootSecret: RootSecretStatus
+    """The progress of a rotation of the root secret."""
+
+    volumeSize: str
+    """The largest size that a member's PVC requests. After automatic growth, it exceeds
+    `spec.storage.size`."""
+
+    quarantinedVolumes: Annotated[list[QuarantinedVolume], KeyedBy("name")]
+    """The PVCs of former members that are retained but no longer used."""
+
+    backup: BackupSummary
+    """The times to which this cluster can be restored from spec.backup.storage, and a summary of
+    its FaunaBackups."""
+
+    conditions: Annotated[list[Condition], KeyedBy("type")]
+    """The cluster's conditions. Available shows whether a quorum is serving clients, and Ready
+    shows whether the cluster also matches its spec."""

@@ -1,0 +1,76 @@
+"""The field types that several kinds share, and the reading of a stored status."""
+
+from typing import Annotated, TypedDict
+
+from fauna_operator.model.api.markers import REQUIRED, Keywords, Length, Pattern, Rule
+from fauna_operator.model.enums import ConditionStatus
+from fauna_operator.model.objects import Object
+
+Int32 = Annotated[int, Keywords(format="int32")]
+Int64 = Annotated[int, Keywords(format="int64")]
+Time = Annotated[str, Keywords(format="date-time")]  # RFC 3339
+Duration = Annotated[
+    str,
+    Length(max=16),
+    Pattern("^([0-9]+[hms])+$"),
+    Rule(
+        "self.matches('^([0-9]+[hms])+$')",
+        "use the units h, m and s, such as 1h30m, or 168h for 7 days",
+    ),
+]
+DurationOrEmpty = Annotated[
+    str,
+    Length(max=16),
+    Pattern("^([0-9]+[hms])*$"),
+    Rule(
+        "self.matches('^([0-9]+[hms])*$')",
+        "use the units h, m and s, such as 1h30m, or 168h for 7 days",
+    ),
+]
+CronExpression = Annotated[
+    str,
+    Length(max=128),
+    Pattern(r"^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|\S+( +\S+){4})$"),
+]
+ObjectName = Annotated[str, Pattern("^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"), Length(max=253)]
+ObjectNameOrEmpty = Annotated[str, Length(max=253), Pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$")]
+DnsLabel = Annotated[str, Pattern("^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")]
+ClusterId = Annotated[str, Pattern("^[0-9a-f]{32}$")]
+BackupId = Annotated[str, Length(min=1, max=100), Pattern("^[A-Za-z0-9][-A-Za-z0-9._]*$")]
+Sha256 = Annotated[str, Length(max=64), Pattern("^[0-9a-f]{64}$")]
+TargetTime = Annotated[
+    str,
+    Length(max=40),
+    Pattern(r"^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$"),
+]
+
+
+class Condition(TypedDict, total=False):
+    """An entry of `status.conditions`."""
+
+    type: Annotated[str, REQUIRED]
+    """The type of the condition."""
+
+    status: Annotated[ConditionStatus, REQUIRED]
+    """Whether the condition holds."""
+
+    reason: str
+    """A machine-readable reason for the condition's status."""
+
+    message: str
+    """A human-readable explanation of the condition's status."""
+
+    observedGeneration: Int64
+    """The `metadata.generation` for which the condition was set."""
+
+    lastTransitionTime: Time
+    """The time when the condition's status last changed."""
+
+
+def has_foreign_status(resource: Object) -> bool:
+    """Return whether a resource's status was written for another UID, and then restored onto it.
+
+    Such a status describes the original, which may still exist. Nothing must act on it.
+    """
+    observed_uid = (resource.get("status") or {}).get("observedUID")
+    return bool(observed_uid) and observed_uid != resource["metadata"]["uid"]

@@ -1,0 +1,247 @@
+"""The FaunaDatabase resource."""
+
+from typing import Annotated, TypedDict
+
+import msgspec
+
+from fauna_operator.model.api.common import Condition, DnsLabel, Int32, Int64
+from fauna_operator.model.api.markers import (
+    OPTIONAL,
+    Column,
+    CustomResource,
+    KeyedBy,
+    Length,
+    OneOf,
+    Pattern,
+    Range,
+    Rule,
+    marked,
+)
+from fauna_operator.model.api.units import quantity, seconds
+
+ShortDuration = Annotated[
+    str,
+    Length(max=18),
+    Pattern("^([0-9]{1,5}[hms]){1,3}$"),
+    Rule(
+        "self.matches('^([0-9]{1,5}[hms]){1,3}$')",
+        "use the units h, m and s, such as 1h30m, or 168h for 7 days",
+    ),
+]
+
+
+@marked(Rule("self == oldSelf", "clusterRef cannot be changed; create another FaunaDatabase"))
+class ClusterReference(msgspec.Struct, frozen=True):
+    """A reference to a FaunaCluster in the same namespace."""
+
+    name: Annotated[DnsLabel, Length(max=63)]
+    """The name of a FaunaCluster in the same namespace."""
+
+
+class ConfigMapReference(msgspec.Struct, frozen=True):
+    """A reference to a ConfigMap in the same namespace."""
+
+    name: Annotated[str, Length(max=253), Pattern("^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")]
+    """The name of a ConfigMap in the same namespace."""
+
+
+class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The source of the FSL files, and the confirmation code of one destructive change."""
+
+    config_map_ref: ConfigMapReference
+    """The ConfigMap with the schema. Each key that ends in `.fsl` is one file."""
+
+    confirm_data_loss: Annotated[str, Length(max=64), OPTIONAL] = ""
+    """The code from `status.pendingDataLoss.confirmationCode`, which allows one schema change that
+    discards data. It confirms no other change, so it can stay in the manifest."""
+
+
+class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
+    """A key. A change of `revision` rotates it, and the old key stays valid for `overlap`."""
+
+    name: Annotated[DnsLabel, Length(max=63)]
+    """The name of the key, unique within this resource."""
+
+    role: Annotated[str, Length(min=1, max=255)]
+    """The key's role: admin, server, server-readonly, client, or a role that the schema defines. A
+    change takes effect at once and keeps the key's secret."""
+
+    secret_name: Annotated[
+        str, Length(max=253), Pattern("^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"), OPTIONAL
+    ] = ""
+    """The Secret to which the operator writes `FAUNA_SECRET`, `FAUNA_ENDPOINT` and, with TLS,
+    `ca.crt`. The default is the name of this resource, a hyphen and the name of the key."""
+
+    revision: Annotated[Int32, Range(min=1)] = 1
+    """Change this number to replace the key with a new one."""
+
+    overlap: ShortDuration = "1h"
+    """How long the previous key stays valid after a rotation, such as `30m` or `24h`. Use `0s` for
+    a leaked key. Lowering it also shortens an overlap that is in progress."""
+
+
+class LimitsSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The limits of a database. None means no limit."""
+
+    requests_per_second: Annotated[Int32, Range(min=1)] | None = None
+    """The highest request rate, for all members together. Further requests get status 429 with
+    `Retry-After`."""
+
+    storage: (
+        Annotated[
+            str,
+            Length(max=32),
+            Rule(
+                "isQuantity(self) && !quantity(self).isLessThan(quantity('1Ki'))"
+                " && quantity(self).isLessThan(quantity('1Pi'))",
+                "storage must be a quantity from 1Ki to below 1Pi, such as 10Gi",
+            ),
+        ]
+        | None
+    ) = None
+    """The storage quota for documents, indexes and their history, such as `10Gi`. Above it, only
+    deletions are accepted."""
+
+    query_timeout: (
+        Annotated[
+            ShortDuration,
+            Rule("duration(self) >= duration('1s')", "queryTimeout must be at least 1s"),
+        ]
+        | None
+    ) = None
+    """The longest time that a query may take, such as `5s`, whatever timeout its client
+    requests."""
+
+    @property
+    def fields(self) -> dict[str, int | None]:
+        """Return the `limits` of the `Database` document. None removes a limit."""
+        timeout = self.query_timeout
+        return {
+            "requests_per_second": self.requests_per_second,
+            "storage_bytes": int(quantity(self.storage)) if self.storage else None,
+            "query_timeout_ms": int(seconds(timeout) * 1000) if timeout else None,
+        }
+
+
+class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The desired database, schema and keys.
+
+    A setting of None is left as it is in the database.
+    """
+
+    cluster_ref: ClusterReference
+    """The FaunaCluster that holds the database. It cannot be changed."""
+
+    name: Annotated[
+        str,
+        Length(max=255),
+        Pattern("^[A-Za-z_][A-Za-z0-9_]*$"),
+        Rule("self == oldSelf", "name cannot be changed; create another FaunaDatabase"),
+    ]
+    """The name of the child database. An existing database of this name is adopted. The name cannot
+    be changed."""
+
+    typechecked: bool | None = None
+    """Whether schema changes are type checked, and queries unless their client turns that off. It
+    can be turned on only while the schema has no type errors. If this field is absent, the operator
+    does not change the setting, and a new database inherits that of its parent, which is on by
+    default."""
+
+    protected: bool | None = None
+    """Whether the database rejects deleting a collection or an index and shortening retention, even
+    with `schema.confirmDataLoss`. If this field is absent, the operator does not change the
+    setting."""
+
+    schema: SchemaSpec | None = None
+    """The complete schema of the database. The operator reverts changes that are made in other
+    ways. If this field is absent, the operator does not change the schema."""
+
+    keys: Annotated[tuple[KeySpec, ...], Length(max=32), KeyedBy("name"), OPTIONAL] = ()
+    """The keys of the database's applications. Removing an entry revokes the key at once and
+    deletes its Secret."""
+
+    endpoint: Annotated[str, Length(max=2048), Pattern(r"^https?://[^\s]+$"), OPTIONAL] = ""
+    """The URL to write to the Secrets as `FAUNA_ENDPOINT`. The default is the URL of the cluster's
+    Service. Set it if your own certificate has a different name."""
+
+    reclaim_policy: Annotated[str, OneOf("Retain", "Delete")] = "Retain"
+    """What happens when this resource is deleted. Retain keeps the database, its keys and their
+    Secrets. Delete removes all of them."""
+
+    limits: LimitsSpec | None = None
+    """The limits of the database together with its child databases. No key of the database can
+    change them. A limit that is omitted here is removed. If this field is absent, the operator does
+    not change the limits."""
+
+    @property
+    def settings(self) -> dict[str, object]:
+        """Return the fields of the `Database` document that the spec sets."""
+        limits = None if self.limits is None else self.limits.fields
+        fields = {"typechecked": self.typechecked, "protected": self.protected, "limits": limits}
+        return {name: value for name, value in fields.items() if value is not None}
+
+
+class KeyStatus(TypedDict, total=False):
+    """An entry of `status.keys`."""
+
+    name: str
+    """The name of the key."""
+
+    secretName: Annotated[str, Pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$")]
+    """The name of the key's Secret."""
+
+    revision: Int32
+    """The revision of the key that the Secret holds."""
+
+
+class PendingDataLoss(TypedDict, total=False):
+    """The `status.pendingDataLoss` of a FaunaDatabase."""
+
+    changes: list[str]
+    """A description of each change."""
+
+    confirmationCode: str
+    """The value of `spec.schema.confirmDataLoss` that allows them."""
+
+
+class DatabaseStatus(TypedDict, total=False):
+    """The observed state of the database."""
+
+    observedGeneration: Int64
+    """The `metadata.generation` that this status describes."""
+
+    keys: list[KeyStatus]
+    """The keys that have been written to a Secret."""
+
+    pendingDataLoss: PendingDataLoss
+    """The changes that discard data in a schema that is not applied yet."""
+
+    conditions: Annotated[list[Condition], KeyedBy("type")]
+    """The conditions Ready, Reconciling and Stalled."""
+
+
+FAUNA_DATABASE = CustomResource(
+    kind="FaunaDatabase",
+    short_name="fdatabase",
+    description=(
+        "A FaunaDatabase declares a child database of a FaunaCluster, its schema and its keys. "
+        "The operator writes each key to a Secret, so that applications do not need the root "
+        "secret. Deleting the resource keeps the data unless `spec.reclaimPolicy` is Delete."
+    ),
+    spec=DatabaseSpec,
+    status=DatabaseStatus,
+    rules=(
+        Rule(
+            "self.metadata.name.size() <= 63",
+            "the name must be at most 63 characters long, because it is used as a label",
+        ),
+    ),
+    columns=(
+        Column("Cluster", ".spec.clusterRef.name"),
+        Column("Database", ".spec.name"),
+        Column("Ready", '.status.conditions[?(@.type=="Ready")].status'),
+        Column("Reason", '.status.conditions[?(@.type=="Ready")].reason'),
+        Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Message", '.status.conditions[?(@.type=="Ready")].message', wide=True),
+    ),
+)

@@ -1,0 +1,387 @@
+"""The FaunaRestore resource."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+import msgspec
+
+from fauna_operator.model.api.common import (
+    BackupId,
+    ClusterId,
+    Condition,
+    DnsLabel,
+    Duration,
+    Int64,
+    Sha256,
+    TargetTime,
+    Time,
+)
+from fauna_operator.model.api.markers import (
+    OPTIONAL,
+    REQUIRED,
+    UNVALIDATED,
+    Column,
+    CustomResource,
+    KeyedBy,
+    Keywords,
+    Length,
+    Pattern,
+    Range,
+    Rule,
+    marked,
+)
+from fauna_operator.model.api.stores import BackupStore
+from fauna_operator.model.dates import iso
+from fauna_operator.model.enums import RestorePhase
+from fauna_operator.model.objects import Manifest
+
+
+class ExternalBackup(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A backup in a store, independent of any FaunaBackup object.
+
+    Unless both IDs are set, `faunadb restore` selects a backup that matches the other fields.
+    """
+
+    storage: Annotated[BackupStore, REQUIRED] = BackupStore()
+    """The location of the backup. Set exactly one of `s3`, `gcs`, `azure` and `pvc`."""
+
+    cluster_id: Annotated[ClusterId, OPTIONAL] = msgspec.field(name="clusterID", default="")
+    """The ID of the cluster that was backed up. It is the directory below the storage prefix, and
+    `status.clusterID` of the FaunaBackup. It is needed only if the name is ambiguous."""
+
+    backup_id: Annotated[BackupId, OPTIONAL] = msgspec.field(name="backupID", default="")
+    """The ID of the backup. It is the directory below the cluster ID, and `status.backupID` of the
+    FaunaBackup. If omitted, the best backup for the target is selected, and the target defaults to
+    `latest`."""
+
+    cluster_name: Annotated[str, Length(min=1, max=128), OPTIONAL] = ""
+    """The name of the cluster that was backed up, as `NAME` or `NAMESPACE/NAME`. `kubectl fauna
+    backups` lists the names. It can be omitted if the storage holds only one cluster, or one with
+    the name and namespace of the target."""
+
+    incarnation: Annotated[int, Range(min=1), OPTIONAL] = 0
+    """Restore only from this incarnation. By default, the target time selects the incarnation, and
+    `latest` selects the newest one."""
+
+    manifest_sha256: Annotated[Sha256, OPTIONAL] = msgspec.field(name="manifestSHA256", default="")
+    """Refuse the backup unless its manifest has this digest, which is `status.manifestSHA256` of
+    the FaunaBackup."""
+
+
+@marked(Rule("has(self.name) != (has(self.auto) && self.auto)", "set either name or auto"))
+class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):
+    """The member to recover from. `auto` selects the one with the most up-to-date log."""
+
+    name: Annotated[DnsLabel, Length(min=1, max=63), OPTIONAL] = ""
+    """The pod name of the member to recover from. The restore is refused if another reachable
+    member has a more complete log."""
+
+    auto: bool = False
+    """Choose the reachable member with the most complete log."""
+
+
+@marked(
+    Rule(
+        "[has(self.backupName), has(self.external), has(self.survivingMember)].filter(x, "
+        "x).size() == 1",
+        "source must set exactly one of backupName, external and survivingMember",
+    ),
+    Rule(
+        "!has(self.targetTime) || !has(self.targetIndex)",
+        "set at most one of targetTime and targetIndex",
+    ),
+    Rule(
+        "!has(self.survivingMember) || (!has(self.targetTime) && !has(self.targetIndex))",
+        "targetTime and targetIndex require a backup and cannot be used with survivingMember",
+    ),
+)
+class RestoreSource(msgspec.Struct, frozen=True, rename="camel"):
+    """The source of the data. Exactly one of the first three fields is set."""
+
+    backup_name: Annotated[DnsLabel, Length(min=1, max=253), OPTIONAL] = ""
+    """The name of a FaunaBackup in the same namespace."""
+
+    external: ExternalBackup | None = None
+    """The backups in a storage location. No FaunaBackup or running cluster is needed. With only
+    `storage`, an in-place restore uses the backups that have the target's name."""
+
+    surviving_member: SurvivingMember | None = None
+    """Recover from one remaining member after a majority of the voters has been permanently lost.
+    Writes that did not reach this member are lost. Set either `name` or `auto`. Requires
+    `target.inPlace`."""
+
+    target_time: Annotated[TargetTime, OPTIONAL] = ""
+    """Restore to this point in time (RFC 3339), or to the `latest` recoverable point, by replaying
+    the log archive on top of the backup. Cannot be combined with `targetIndex`."""
+
+    target_index: Annotated[Int64, Range(min=1)] | None = None
+    """Restore up to and including this Raft log index by replaying the log archive on top of the
+    backup. Log archiving must have been enabled. Cannot be combined with `targetTime`."""
+
+    standby: Annotated[bool, OPTIONAL] = False
+    """Seed a standby of the cluster in `external` instead of restoring a primary. The operator sets
+    this for `spec.standby.reseed` of a FaunaCluster."""
+
+
+class InPlace(msgspec.Struct, frozen=True, rename="camel"):
+    """An existing cluster whose data is replaced. It keeps its cluster ID."""
+
+    cluster_name: Annotated[DnsLabel, Length(min=1, max=40)]
+    """The name of the FaunaCluster, in the same namespace."""
+
+    safety_backup: bool = True
+    """Back up the current data before replacing it. Set it to false if the cluster can no longer be
+    read. It does not apply to `survivingMember`."""
+
+
+# The only part of the free-form spec that the API server checks.
+_STORAGE_SIZE = Keywords(
+    properties={
+        "storage": {
+            "description": ("The volumes, as in `spec.storage` of a FaunaCluster."),
+            "type": ("object"),
+            "x-kubernetes-preserve-unknown-fields": True,
+            "properties": {
+                "size": {
+                    "description": ("The size of each volume, at least `128Mi`."),
+                    "type": ("string"),
+                    "maxLength": 32,
+                    "x-kubernetes-validations": [
+                        {
+                            "rule": (
+                                "isQuantity(self) && !quantity(self).isLessThan(quantity('128Mi'))"
+                            ),
+                            "message": (
+                                "size must be at least 128Mi, because a smaller volume has no room "
+                                "for the log and its reserves"
+                            ),
+                        }
+                    ],
+                },
+            },
+        },
+    }
+)
+
+
+class NewCluster(msgspec.Struct, frozen=True, rename="camel"):
+    """A FaunaCluster to create from the restored data."""
+
+    name: Annotated[DnsLabel, Length(min=1, max=40)]
+    """The name of the new FaunaCluster."""
+
+    spec: Annotated[Mapping[str, Any], _STORAGE_SIZE, REQUIRED] = {}
+    """The spec of the new FaunaCluster, without `bootstrap`."""
+
+
+@marked(
+    Rule(
+        "has(self.inPlace) != has(self.newCluster)",
+        "target must set exactly one of inPlace and newCluster",
+    )
+)
+class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
+    """The destination of the data. Exactly one field is set."""
+
+    in_place: InPlace | None = None
+    """Replace the data of an existing FaunaCluster. The cluster keeps its ID and starts a new
+    incarnation. Its old PVCs are quarantined and kept until you delete them. Requires
+    `spec.confirm`."""
+
+    new_cluster: NewCluster | None = None
+    """Create a FaunaCluster for the restored data. It gets its own cluster ID."""
+
+
+class Confirm(msgspec.Struct, frozen=True, rename="camel"):
+    """The consent to replace an existing cluster's data, or to leave out known writes."""
+
+    cluster_uid: Annotated[str, Length(max=64), Pattern("^[-A-Za-z0-9]*$")] = msgspec.field(
+        name="clusterUID", default=""
+    )
+    """The `metadata.uid` of the target FaunaCluster. It prevents a restore into the wrong
+    cluster."""
+
+    accept_data_loss: bool = False
+    """Acknowledges that writes after the restore point are lost. An in-place restore always
+    requires it. A restore of `latest` into a new cluster requires it only if it would leave out
+    known writes. It never allows an earlier cluster of the same name to be selected."""
+
+
+@marked(
+    Rule("self == oldSelf", "spec is immutable; create another FaunaRestore"),
+    Rule(
+        "!has(self.target.inPlace) || self.dryRun || (has(self.confirm)"
+        " && has(self.confirm.clusterUID) && self.confirm.clusterUID != ''"
+        " && self.confirm.acceptDataLoss)",
+        "an in-place restore requires confirm.clusterUID (the metadata.uid of the FaunaCluster) "
+        "and confirm.acceptDataLoss set to true",
+    ),
+    Rule(
+        "!has(self.source.survivingMember) || has(self.target.inPlace)",
+        "source.survivingMember requires target.inPlace",
+    ),
+    Rule(
+        "!has(self.source.standby) || (has(self.source.external) && has(self.target.inPlace)"
+        " && !has(self.source.targetTime) && !has(self.source.targetIndex))",
+        "source.standby requires source.external and target.inPlace, and cannot be combined with "
+        "targetTime or targetIndex",
+    ),
+)
+class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The source and the target of the restore. The spec is immutable."""
+
+    source: RestoreSource
+    """The data to restore. Set exactly one of `backupName`, `external` and `survivingMember`."""
+
+    target: RestoreTarget
+    """Where to restore the data. Set exactly one of `inPlace` and `newCluster`."""
+
+    confirm: Confirm = Confirm()
+    """The consent to lose data. An in-place restore requires it, unless it is a dry run."""
+
+    timeout: Duration = "12h"
+    """The time limit of the Job that reads the backup."""
+
+    dry_run: bool = False
+    """Report what would be restored and what would be lost, without changing the cluster."""
+
+
+class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
+    """The time range of the writes that a restore may discard. Times are RFC 3339."""
+
+    after: Annotated[Time, OPTIONAL]
+    """The time of the last transaction that is known to be restored, or the Unix epoch if there is
+    none."""
+
+    until: Annotated[Time, OPTIONAL]
+    """A time at which the cluster no longer accepted writes. In a dry run, the time of the dry run.
+    It comes from the operator's clock. If cluster time was ahead, as it is by about a minute after
+    an earlier restore, a lost write can have a later transaction time."""
+
+    @classmethod
+    def between(cls, last_write_us: int, now: float) -> "DataLoss":
+        """Return the range from the last restored transaction, which may be ahead of `now`."""
+        return cls(iso(last_write_us / 1e6), iso(max(now, last_write_us / 1e6)))
+
+    def __str__(self) -> str:
+        return f"any writes between {self.after} and {self.until}"
+
+
+@marked(
+    Rule(
+        "!has(oldSelf.phase) || !(oldSelf.phase in ['Completed', 'Failed']) || (has(self.phase)"
+        " && self.phase == oldSelf.phase)",
+        "status.phase cannot change once it is Completed or Failed",
+    )
+)
+class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The progress and result of the restore.
+
+    It is always written in full.
+    """
+
+    observed_generation: Int64 = 0
+    """The `metadata.generation` that this status describes."""
+
+    phase: RestorePhase = RestorePhase.PENDING
+    """The phase of the restore. Completed and Failed are final."""
+
+    message: str = ""
+    """What the restore is doing or waiting for, or why it failed."""
+
+    started_at: Time = ""
+    """The time when the restore started."""
+
+    completed_at: Time = ""
+    """The time when the restore completed or failed."""
+
+    source: Annotated[ExternalBackup, UNVALIDATED] | None = None
+    """The location of the backup, as resolved when the restore was accepted."""
+
+    target_index: Int64 = 0
+    """The Raft index that was selected for `latest`. Every attempt restores this index. It is
+    normally not set for a target time, which can lie within a log entry."""
+
+    warnings: tuple[str, ...] = ()
+    """Reasons that the selected point may not be the intended one. A quorum recovery names each
+    member whose newer log it gives up because its state is damaged."""
+
+    survivor: str = ""
+    """The name of the member that was chosen for a quorum recovery."""
+
+    member: int = 0
+    """The ID of the member that starts the new incarnation."""
+
+    old_cluster_id: str = msgspec.field(name="oldClusterID", default="")
+    """The cluster ID before the restore."""
+
+    new_cluster_id: str = msgspec.field(name="newClusterID", default="")
+    """The cluster ID after the restore."""
+
+    old_incarnation: int = 0
+    """The cluster's incarnation before the restore."""
+
+    new_incarnation: int = 0
+    """The cluster's incarnation after the restore."""
+
+    min_timestamp_micros: Int64 = 0
+    """The lower bound for transaction timestamps in the new incarnation, in microseconds since the
+    Unix epoch."""
+
+    restored_index: Int64 = 0
+    """The Raft index of the last restored entry."""
+
+    restored_time: Time = ""
+    """The time of the last restored write."""
+
+    state_hash: str = ""
+    """The hash of the restored database state."""
+
+    possible_data_loss: DataLoss | None = None
+    """The time range in which acknowledged writes may be lost. Only an in-place restore has one."""
+
+    safety_backup_name: str = ""
+    """The name of the FaunaBackup that was taken before the data was replaced."""
+
+    conditions: Annotated[tuple[Condition, ...], KeyedBy("type")] = ()
+    """The restore's conditions. Succeeded is Unknown until the restore has finished."""
+
+    @property
+    def as_dict(self) -> Manifest:
+        """Return the status in its Kubernetes form. The phase is included even if it is Pending."""
+        return {"phase": self.phase, **msgspec.to_builtins(self)}
+
+
+FAUNA_RESTORE = CustomResource(
+    kind="FaunaRestore",
+    short_name="frestore",
+    description=(
+        "A FaunaRestore restores a backup, in place or into a new cluster, or recovers a cluster "
+        "that has lost its quorum from a surviving member. It runs once and never deletes a "
+        "volume."
+    ),
+    spec=RestoreSpec,
+    status=RestoreStatus,
+    rules=(
+        Rule(
+            "self.metadata.name.size() <= 40",
+            "the name must be at most 40 characters long, because Job names are derived from it",
+        ),
+        Rule(
+            "self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
+            "the name must not contain dots, because Job names are derived from it",
+        ),
+    ),
+    columns=(
+        Column("In Place", ".spec.target.inPlace.clusterName"),
+        Column("New Cluster", ".spec.target.newCluster.name"),
+        Column("Phase", ".status.phase"),
+        Column("Restored", ".status.restoredIndex", "integer"),
+        Column("Lost After", ".status.possibleDataLoss.after"),
+        Column("Lost Until", ".status.possibleDataLoss.until"),
+        Column("Age", ".metadata.creationTimestamp", "date"),
+        Column("Message", ".status.message"),
+        Column("Survivor", ".status.survivor", wide=True),
+        Column("Incarnation", ".status.newIncarnation", "integer", wide=True),
+    ),
+)

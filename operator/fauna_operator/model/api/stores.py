@@ -1,0 +1,250 @@
+"""The backup storage location, which is the `storage` block shared by several CRDs.
+
+CRD validation guarantees that a block specifies exactly one kind of store.
+"""
+
+from typing import Annotated, Any
+
+import msgspec
+
+from fauna_operator.model.api.common import ObjectName, ObjectNameOrEmpty
+from fauna_operator.model.api.markers import Length, Pattern, Rule, marked
+
+
+class S3Credentials(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A Secret with the files for an S3 store that `faunadb --credentials-dir` reads."""
+
+    secret_name: ObjectNameOrEmpty = ""
+    """The name of a Secret with the keys `access-key-id` and `secret-access-key`, and optionally
+    `session-token` and `ca.crt`. If empty, the pod uses the credentials that its environment
+    provides."""
+
+
+class GcsCredentials(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A Secret with the files for Google Cloud Storage that `faunadb --credentials-dir` reads."""
+
+    secret_name: ObjectNameOrEmpty = ""
+    """The name of a Secret with a service account key under `service-account.json`. If empty, the
+    pod uses its workload identity."""
+
+
+class AzureCredentials(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A Secret with the files for Azure Blob Storage that `faunadb --credentials-dir` reads."""
+
+    secret_name: ObjectNameOrEmpty = ""
+    """The name of a Secret with the key `account-key` or `sas-token`. If empty, the pod uses its
+    workload identity."""
+
+
+class EndpointCa(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A key of a Secret with the CA certificates of a store's endpoint."""
+
+    name: Annotated[ObjectName, Length(min=1)]
+    """The name of a Secret in the same namespace."""
+
+    key: Annotated[str, Length(min=1, max=253), Pattern("^[-._a-zA-Z0-9]+$")] = "ca.crt"
+    """The key in the Secret that holds the certificates in PEM format."""
+
+
+class S3Store(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A bucket in an S3-compatible object store."""
+
+    bucket: Annotated[str, Length(min=3, max=63), Pattern("^[A-Za-z0-9][-A-Za-z0-9._:]*$")]
+    """The name of the bucket, which must already exist."""
+
+    prefix: Annotated[str, Length(max=256)] = ""
+    """The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup ID>/`."""
+
+    region: Annotated[str, Length(min=1, max=64), Pattern("^[-A-Za-z0-9_.]*$")] = "us-east-1"
+    """The region of the bucket."""
+
+    endpoint: Annotated[
+        str,
+        Length(max=256),
+        Rule(
+            "self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])",
+            "endpoint must be a URL that begins with http:// or https://",
+        ),
+    ] = ""
+    """The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`. Leave it empty
+    for Amazon S3."""
+
+    force_path_style: bool = False
+    """Put the bucket name in the URL path instead of the host name. Most self-hosted servers
+    require this."""
+
+    credentials: S3Credentials = S3Credentials()
+    """The credentials for the object store."""
+
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
+    """CA certificates to trust for the endpoint, in addition to the system's."""
+
+
+class GcsStore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A bucket in Google Cloud Storage."""
+
+    bucket: Annotated[str, Length(min=3, max=222), Pattern("^[A-Za-z0-9][-A-Za-z0-9._:]*$")]
+    """The name of the bucket, which must already exist."""
+
+    prefix: Annotated[str, Length(max=256)] = ""
+    """The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup ID>/`."""
+
+    endpoint: Annotated[str, Length(max=256), Pattern("^(https?://.+)?$")] = ""
+    """The URL of a private endpoint or an emulator. Leave it empty for the public endpoint."""
+
+    credentials: GcsCredentials = GcsCredentials()
+    """The credentials for the object store."""
+
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
+    """CA certificates to trust for the endpoint, in addition to the system's."""
+
+
+class AzureStore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A container in Azure Blob Storage."""
+
+    account: Annotated[str, Length(min=3, max=24), Pattern("^[a-z0-9]+$")]
+    """The name of the storage account."""
+
+    container: Annotated[str, Length(min=3, max=63), Pattern("^[-$a-z0-9]+$")]
+    """The name of the container, which must already exist."""
+
+    prefix: Annotated[str, Length(max=256)] = ""
+    """The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup ID>/`."""
+
+    endpoint: Annotated[str, Length(max=256), Pattern("^(https?://.+)?$")] = ""
+    """The URL of the account's blob service. If empty, it is
+    `https://<account>.blob.core.windows.net`."""
+
+    credentials: AzureCredentials = AzureCredentials()
+    """The credentials for the object store."""
+
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
+    """CA certificates to trust for the endpoint, in addition to the system's."""
+
+
+class VolumeStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """An existing PVC that can be mounted on the nodes where Jobs run."""
+
+    claim_name: Annotated[ObjectName, Length(min=1)]
+    """The name of the PVC, in the same namespace."""
+
+    sub_path: Annotated[
+        str,
+        Length(max=256),
+        Rule(
+            "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')",
+            "subPath must be a relative path without . or .. components",
+        ),
+    ] = ""
+    """A relative directory within the volume. If empty, the root of the volume is used."""
+
+
+class Encryption(msgspec.Struct, frozen=True, rename="camel"):
+    """A Secret with the keys that `faunadb --encryption-key-dir` reads. The user manages it."""
+
+    secret_name: Annotated[
+        str, Length(min=1, max=253), Pattern("^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$")
+    ]
+    """The name of a Secret in which every entry is a key of 64 hex digits. The entry `current`
+    encrypts, and all entries decrypt. The operator never creates, changes or deletes it. Keep a
+    copy outside Kubernetes."""
+
+
+@marked(
+    Rule(
+        "[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)",
+        "storage must set exactly one of s3, gcs, azure and pvc",
+    )
+)
+class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A backup location and its keys. Exactly one kind of store is set."""
+
+    s3: S3Store | None = None
+    """A bucket in Amazon S3 or in an S3-compatible object store."""
+
+    pvc: VolumeStore | None = None
+    """An existing PersistentVolumeClaim (PVC) that the backup and restore Jobs mount. Log archiving
+    requires the access mode ReadWriteMany."""
+
+    gcs: GcsStore | None = None
+    """A bucket in Google Cloud Storage."""
+
+    azure: AzureStore | None = None
+    """A container in Azure Blob Storage."""
+
+    encryption: Encryption | None = None
+    """Encrypt and authenticate backups and archived log segments. Objects that none of the keys
+    authenticates are refused. If a backup or a restore omits this, the keys in its cluster's
+    `spec.backup.storage` are used."""
+
+    @property
+    def as_dict(self) -> dict[str, Any]:
+        """Return the block in its Kubernetes form, omitting default values."""
+        fields: dict[str, Any] = msgspec.to_builtins(self)
+        return fields
+
+    @property
+    def without_keys(self) -> "BackupStore":
+        """Return the store for a pod that only lists or deletes, which needs no key."""
+        return msgspec.structs.replace(self, encryption=None)
+
+    def with_keys_of(self, default: "BackupStore | None") -> "BackupStore":
+        """Return this store, with the keys of a cluster's store unless it names its own.
+
+        A cluster that has keys thus never writes or restores a backup that is not authenticated.
+        """
+        if self.encryption is not None or default is None:
+            return self
+        return msgspec.structs.replace(self, encryption=default.encryption)
+
+    def below(self, subpath: str) -> "BackupStore":
+        """Return the store for a subfolder, or this one if it already ends with that folder.
+
+        >>> BackupStore(s3=S3Store("b", prefix="a/")).below("c").below("c").location
+        's3://b/a/c'
+        """
+        ((kind, fields),) = self.without_keys.as_dict.items()
+        key = "subPath" if kind == "pvc" else "prefix"
+        path = fields.get(key, "").strip("/")
+        if not subpath or path.rpartition("/")[2] == subpath:
+            return self
+        moved = {kind: {**fields, key: f"{path}/{subpath}".lstrip("/")}}
+        return msgspec.convert(moved, BackupStore).with_keys_of(self)
+
+    @property
+    def location(self) -> str:
+        """Return the location as a URL for display.
+
+        >>> BackupStore(s3=S3Store("b", prefix="/orders/")).location
+        's3://b/orders'
+        >>> BackupStore(pvc=VolumeStore("nas")).location
+        'pvc://nas'
+        """
+        if self.pvc is not None:
+            return _joined(f"pvc://{self.pvc.claim_name}", self.pvc.sub_path)
+        if self.gcs is not None:
+            return _joined(f"gs://{self.gcs.bucket}", self.gcs.prefix)
+        if self.azure is not None:
+            return _joined(f"az://{self.azure.container}", self.azure.prefix)
+        assert self.s3 is not None, "the CRD requires exactly one"
+        return _joined(f"s3://{self.s3.bucket}", self.s3.prefix)
+
+    @property
+    def secret_names(self) -> tuple[str, ...]:
+        """Return the names of the Secrets that a Job must mount."""
+        cloud = self.s3 or self.gcs or self.azure
+        keys = (self.encryption.secret_name,) if self.encryption is not None else ()
+        if cloud is None:
+            return keys
+        ca_name = cloud.endpoint_ca.name if cloud.endpoint_ca is not None else ""
+        return tuple(name for name in (cloud.credentials.secret_name, ca_name, *keys) if name)
+
+    @property
+    def pvc_name(self) -> str:
+        """Return the name of the PVC that a Job must mount, or "" if none."""
+        return self.pvc.claim_name if self.pvc is not None else ""
+
+
+def _joined(root: str, path: str) -> str:
+    inner = path.strip("/")
+    return f"{root}/{inner}" if inner else root

@@ -1,0 +1,36 @@
+"""The parsing of the durations and quantities in a spec."""
+
+import re
+from fractions import Fraction
+
+# The digits are limited, because computing a value such as 1e999999999 would block the operator.
+DECIMAL = r"(?:[0-9]{1,32}\.?[0-9]{0,32}|\.[0-9]{1,32})(?:[eE][0-9]{1,2})?"
+QUANTITY = rf"({DECIMAL})([KkMGTPE]?)(i?)|([0-9]{{1,32}})m"
+
+
+def seconds(text: str) -> float:
+    """Convert a duration such as `1h30m` to seconds. An empty string yields 0.
+
+    >>> seconds("1h30m"), seconds("15s")
+    (5400.0, 15.0)
+    """
+    units = {"h": 3_600.0, "m": 60.0, "s": 1.0}
+    return sum(int(n) * units[unit] for n, unit in re.findall(r"(\d+)([hms])", text))
+
+
+def quantity(text: str) -> Fraction:
+    """Return the exact value of a Kubernetes quantity such as `20Gi`, or 0 if it is malformed.
+
+    Quantities must be compared by value, because the API server rewrites 1.07T as 1070G.
+
+    >>> quantity("20Gi") == 20 * 2**30, quantity("1.07T") == quantity("1070G"), quantity("2e3")
+    (True, True, Fraction(2000, 1))
+    """
+    match = re.fullmatch(QUANTITY, text)
+    if match is None:
+        return Fraction(0)
+    number, unit, binary, thousandths = match.groups()
+    if thousandths:
+        return Fraction(int(thousandths), 1000)
+    power = " KMGTPE".index(unit.upper() or " ")
+    return Fraction(number) * int((1024 if binary else 1000) ** power)

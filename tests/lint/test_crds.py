@@ -1,0 +1,61 @@
+"""Checks that the CRDs match the API types, and of the generator's rules."""
+
+from typing import Annotated
+
+import msgspec
+import pytest
+
+from fauna_operator.model.api.markers import OPTIONAL, REQUIRED, CustomResource, Length, Range
+from generate_crds import CRDS, RESOURCES, render, schema_of
+
+
+class Sample(msgspec.Struct, rename="camel"):
+    plain_name: str
+    """A description
+    on two lines."""
+
+    count: Annotated[int, Range(min=1)] = 3
+    """A default."""
+
+    tags: Annotated[tuple[str, ...], Length(max=1), OPTIONAL] = ()
+    """A default that only the operator applies."""
+
+    mode: Annotated[str, REQUIRED] = ""
+    """A default that users cannot rely on."""
+
+
+class Undescribed(msgspec.Struct):
+    size: int
+
+
+@pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.kind)
+def test_generated_crd_is_up_to_date(resource: CustomResource) -> None:
+    committed = (CRDS / f"{resource.plural}.yaml").read_text()
+
+    assert render(resource) == committed, "run `make references`"
+
+
+def test_every_crd_is_generated() -> None:
+    assert {each.plural for each in RESOURCES} == {path.stem for path in CRDS.iterdir()}
+
+
+def test_field_without_a_description_is_rejected() -> None:
+    with pytest.raises(TypeError, match=r"Undescribed\.size has no description"):
+        schema_of(Undescribed, defaults=True)
+
+
+def test_docstring_default_and_markers_become_the_schema() -> None:
+    schema = schema_of(Sample, defaults=True)
+
+    assert ["plainName", "mode"] == schema["required"]
+    assert "A description on two lines." == schema["properties"]["plainName"]["description"]
+    assert {"type": "integer", "minimum": 1, "default": 3, "description": "A default."} == (
+        schema["properties"]["count"]
+    )
+    assert "default" not in schema["properties"]["tags"]
+
+
+def test_markers_do_not_restrict_decoding() -> None:
+    stored = {"plainName": "a", "count": 0, "tags": ["b", "c"]}
+
+    assert Sample("a", 0, ("b", "c")) == msgspec.convert(stored, Sample)
